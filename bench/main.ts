@@ -8,8 +8,8 @@ import { cleanLab } from "#test/lab/harness/cluster.ts";
 import { BENCH_PLACE, Lab, placeFrom } from "#test/lab/harness/lab.ts";
 import { runOrThrow } from "#test/lab/harness/run-command.ts";
 import { BENCHMARKS } from "./benchmarks.ts";
-import { measuredCommit, writeResult } from "./results.ts";
 import { renderTable, type Row } from "./harness/statistics.ts";
+import { measuredCommit, writeResult } from "./results.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 const DEFAULT_RUNS = 3;

@@ -1,7 +1,7 @@
 // Renders the tables of docs/performance.md from the results of the benchmarks. Pure.
 
-import type { Result, Results } from "./results.ts";
 import type { Row } from "./harness/statistics.ts";
+import type { Result, Results } from "./results.ts";
 
 /** The page is generated from this line to the one after it. The rest has the figures of tests, written by hand. */
 const BEGIN = "<!-- generated from bench/results: npx bun --bun run vitest run test/manual -u -->";

@@ -5,8 +5,8 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DEPLOY_KEYS } from "#compose/keys/deploy.ts";
 import { SERVICE_KEYS } from "#compose/keys/services.ts";
-import type { KeySupport, SupportLevel } from "#compose/values/key-support.ts";
 import { TOP_LEVEL_KEYS } from "#compose/keys/top-level.ts";
+import type { KeySupport, SupportLevel } from "#compose/values/key-support.ts";
 import { X_DAVIT_KEYS } from "#compose/x-davit/service.ts";
 import { wrapWords } from "./wrap-words.ts";
 

@@ -5,7 +5,6 @@
 import { join } from "node:path";
 import { BINARY, cleanLab, joinNodes, waitUntil } from "#test/lab/harness/cluster.ts";
 import { runOrThrow } from "#test/lab/harness/run-command.ts";
-import { pushShopImages } from "./demo/shop-images.ts";
 import {
   createDemoEnvironment,
   fetchPage,
@@ -18,6 +17,7 @@ import {
   visitsOf,
 } from "./demo/demo-environment.ts";
 import { seconds, Reporter } from "./demo/reporter.ts";
+import { pushShopImages } from "./demo/shop-images.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 const HOSTS = ["n1", "n2", "n3"] as const;

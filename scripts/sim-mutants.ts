@@ -5,8 +5,8 @@
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { MUTANTS } from "#test/sim/mutants/mutants.ts";
 import type { Mutant } from "#test/sim/mutants/mutant.ts";
+import { MUTANTS } from "#test/sim/mutants/mutants.ts";
 import {
   batchesOf,
   findVerdict,

@@ -9,11 +9,6 @@ import { randomInt } from "node:crypto";
 import { parseArgs } from "node:util";
 import { runSeed, type RunOptions } from "#test/sim/run-seed.ts";
 import { SITE_FAULTS } from "#test/sim/sites/site-workload.ts";
-import { ACTION_NAMES } from "#test/sim/volumes/data-operator.ts";
-import { FAULTS } from "#test/sim/workload/faults.ts";
-import { COMMAND_NAMES } from "#test/sim/workload/operator.ts";
-import { PAIR_FAULTS } from "#test/sim/workload/pair-faults.ts";
-import { SERVICE_TRAITS } from "#test/sim/workload/services.ts";
 import {
   addSeed,
   addSweep,
@@ -26,6 +21,11 @@ import {
   unusedChecks,
 } from "#test/sim/sweep.ts";
 import type { Sweep } from "#test/sim/sweep.ts";
+import { ACTION_NAMES } from "#test/sim/volumes/data-operator.ts";
+import { FAULTS } from "#test/sim/workload/faults.ts";
+import { COMMAND_NAMES } from "#test/sim/workload/operator.ts";
+import { PAIR_FAULTS } from "#test/sim/workload/pair-faults.ts";
+import { SERVICE_TRAITS } from "#test/sim/workload/services.ts";
 
 const DEFAULT_SEEDS = 100;
 /**

@@ -16,13 +16,13 @@ import {
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { importCycles } from "./tidy/cycles.ts";
 import { isDocument, missingPaths } from "./tidy/doc-paths.ts";
+import { IMPORT_RULES, violations } from "./tidy/import-rules.ts";
 import { ownSentenceMatches } from "./tidy/own-sentences.ts";
 import { isCode, ROOT, sources } from "./tidy/sources.ts";
 import { styleFaults } from "./tidy/style.ts";
 import { faultRows, faultTableFaults, titleFault, titlesIn } from "./tidy/titles.ts";
-import { importCycles } from "./tidy/cycles.ts";
-import { IMPORT_RULES, violations } from "./tidy/import-rules.ts";
 
 const HEADER = "// A planted file.\n";
 const code = sources(isCode);

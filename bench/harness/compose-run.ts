@@ -6,8 +6,8 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseAllDocuments } from "yaml";
 import { hashBytes, readDiskFile } from "#compose-disk/read-file.ts";
-import { createNextRunCalculator } from "#system/calendar.ts";
 import { loadStack } from "#compose/load.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
 
 const [directory = ".", services = "0", only] = process.argv.slice(2);
 

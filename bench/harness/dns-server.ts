@@ -1,9 +1,9 @@
 // Runs the agent's DNS server in a separate process for the DNS benchmark. It serves 1,000 services with three tasks
 // each to one client on loopback.
 
-import { createSystemClock } from "#system/clock.ts";
 import { asId } from "#core/base/ids.ts";
 import type { ServiceRoutes } from "#core/model/network/routes.ts";
+import { createSystemClock } from "#system/clock.ts";
 import { Forwarder } from "#workers/agent/network/dns/forwarder.ts";
 import { listen } from "#workers/agent/network/dns/name-server.ts";
 import { Responder } from "#workers/agent/network/dns/respond.ts";

@@ -3,8 +3,8 @@
 // share one clock.
 
 import { type Cluster, waitUntil } from "#test/lab/harness/cluster.ts";
-import type { Lab } from "#test/lab/harness/lab.ts";
 import { pushTalker } from "#test/lab/harness/images/talker-image.ts";
+import type { Lab } from "#test/lab/harness/lab.ts";
 import { median, percentile, type Row } from "../harness/statistics.ts";
 
 const PORT = 8_080;

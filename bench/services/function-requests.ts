@@ -7,9 +7,9 @@ import { join } from "node:path";
 import type { Cluster } from "#test/lab/harness/cluster.ts";
 import { runOrThrow } from "#test/lab/harness/run-command.ts";
 import { LabStack } from "#test/lab/harness/stack.ts";
-import { pushBunImage } from "./functions.ts";
-import { installWrk } from "../network/ingress.ts";
 import { median, type Row } from "../harness/statistics.ts";
+import { installWrk } from "../network/ingress.ts";
+import { pushBunImage } from "./functions.ts";
 
 const MIN_RATIO = 0.85;
 const PORTS = { ours: 8_081, plain: 8_082 } as const;

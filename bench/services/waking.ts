@@ -1,8 +1,8 @@
 // Measures how long the first request to a service that is scaled to zero takes. The baseline is the engine's time to
 // create and start the same container.
 
-import { type Cluster, waitUntil } from "#test/lab/harness/cluster.ts";
 import type { ServiceDetailView } from "#contract/services/services.ts";
+import { type Cluster, waitUntil } from "#test/lab/harness/cluster.ts";
 import { DirectEngine, untilRunning } from "../harness/engine.ts";
 import { median, type Row } from "../harness/statistics.ts";
 

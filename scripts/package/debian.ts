@@ -4,9 +4,9 @@
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import packageJson from "../../package.json" with { type: "json" };
 import { COMPLETION_SCRIPTS } from "#cli/help/completion.ts";
 import { DEBIAN_BINARY_PATH, renderUnit, UNIT_NAME } from "#cli/operations/install/unit.ts";
+import packageJson from "../../package.json" with { type: "json" };
 import { ar, type Entry, gzip, type Packer, MTIME_S } from "./archive.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");

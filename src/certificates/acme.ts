@@ -2,8 +2,8 @@
 // sends the CSR and downloads the certificate. Errors quote the server's message and name the host. Also asks the
 // server when to renew (RFC 9773).
 
-import { calculateJwkThumbprint, exportJWK, FlattenedSign, importPKCS8, type JWK } from "jose";
 import { createHash, createPublicKey } from "node:crypto";
+import { calculateJwkThumbprint, exportJWK, FlattenedSign, importPKCS8, type JWK } from "jose";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import {
   type CertificateIssuer,

@@ -6,15 +6,15 @@ import { Writable } from "node:stream";
 import type { DavitClient } from "#client/types.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { limited } from "#images/streams.ts";
-import { NODE_FILE } from "#ssh/base/paths.ts";
 import { MAX_TIMEOUT_MS } from "#ports/clock.ts";
+import { waitingForRateLimit } from "#ports/rate-limit.ts";
+import { NODE_FILE } from "#ssh/base/paths.ts";
+import { type CliContext, columnsOf, type StreamName, type Terminal } from "./base/context.ts";
+import { wrapLines } from "./base/wrap.ts";
 import type { ClusterFlags } from "./connection/choose-cluster.ts";
 import { ClusterSelection } from "./connection/cluster-selection.ts";
 import { addressesOf, connectTo, type CoordinatorAddress, needsToken } from "./connection/connect.ts";
-import { type CliContext, columnsOf, type StreamName, type Terminal } from "./base/context.ts";
 import { throwIfOnlyNode } from "./operations/nodes/local-node.ts";
-import { wrapLines } from "./base/wrap.ts";
-import { waitingForRateLimit } from "#ports/rate-limit.ts";
 
 /** The size to assume if a terminal does not report one. */
 const DEFAULT_TERMINAL_SIZE = { columns: 120, rows: 40 };

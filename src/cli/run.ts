@@ -5,12 +5,12 @@
 import { run } from "@stricli/core";
 import { buildCli } from "./app.ts";
 import { prepareArguments, extractClusterFlags } from "./arguments/arguments.ts";
-import { type ClusterFlags, isNamedOrRemote } from "./connection/choose-cluster.ts";
-import { complete } from "./complete.ts";
-import { preferComposeFileCluster } from "./operations/load/compose-files.ts";
 import type { CliContext, StreamName } from "./base/context.ts";
 import { EXIT, exitCodeFromStricli } from "./base/exit-codes.ts";
 import { sanitize, sanitizeKeepingColors } from "./base/sanitize.ts";
+import { complete } from "./complete.ts";
+import { type ClusterFlags, isNamedOrRemote } from "./connection/choose-cluster.ts";
+import { preferComposeFileCluster } from "./operations/load/compose-files.ts";
 import { renderError, renderErrorAsJson } from "./render/error.ts";
 
 export type RunOptions = {

@@ -2,9 +2,9 @@
 
 import type { HealthView } from "#contract/cluster/system.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { RateLimitError } from "#ports/rate-limit.ts";
 import { NoAnswerError } from "./response-errors.ts";
 import type { Transport } from "./transport.ts";
-import { RateLimitError } from "#ports/rate-limit.ts";
 
 export type FailoverOptions = {
   readonly nowMs: () => number;

@@ -3,8 +3,8 @@
 // load its schemas.
 
 import type { ResponseOf } from "#contract/api.ts";
-import type { JoinProgress, JoinResult, NodeView } from "#contract/nodes/nodes.ts";
 import type { EventView, ProgressView } from "#contract/cluster/system.ts";
+import type { JoinProgress, JoinResult, NodeView } from "#contract/nodes/nodes.ts";
 import type { LogLine, LogMessage, LogNote } from "#contract/services/tasks.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { DavitError } from "#core/base/errors.ts";
@@ -12,6 +12,8 @@ import { validateTarStream } from "#core/protocol/tar-validation.ts";
 import { combineLatest } from "./combine-streams.ts";
 import { commandParameters, openExec } from "./exec.ts";
 import { createFailoverTransport } from "./failover.ts";
+import { withRateLimitWait } from "./rate-limit.ts";
+import { NoAnswerError, errorFromProblem } from "./response-errors.ts";
 import { readEvents, type ServerEvent } from "./sse.ts";
 import {
   type ApiRequest,
@@ -21,9 +23,7 @@ import {
   type Transport,
   NODE_TIMEOUT_MS,
 } from "./transport.ts";
-import { NoAnswerError, errorFromProblem } from "./response-errors.ts";
 import type { CallRoute, DavitClient, LogQuery } from "./types.ts";
-import { withRateLimitWait } from "./rate-limit.ts";
 
 /** Delays between attempts to reconnect to the event stream. The last delay repeats. */
 const RECONNECT_DELAYS_MS: readonly number[] = [200, 1_000, 2_000, 5_000];

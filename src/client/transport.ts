@@ -4,10 +4,10 @@
 import { type ClientRequest, type IncomingMessage, request as httpRequest, type RequestOptions } from "node:http";
 import { request as httpsRequest } from "node:https";
 import type { Duplex } from "node:stream";
+import { PERSON_HEADER } from "#contract/base/constants.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { MAX_BODY_BYTES } from "#core/protocol/limits.ts";
 import { errorFromResponse, NoAnswerError } from "./response-errors.ts";
-import { PERSON_HEADER } from "#contract/base/constants.ts";
 
 /**
  * The address of the coordinator. `dial` opens a new stream to its API for each request, such as an SSH channel or a

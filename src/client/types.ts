@@ -1,9 +1,9 @@
 // Defines the interface of the API client. Types only.
 
 import type { ResponseOf, Api, RouteInput, JsonRoute } from "#contract/api.ts";
-import type { JoinProgress, JoinRequest, NodeUpgradeRequest, NodeView } from "#contract/nodes/nodes.ts";
 import type { StandbyRequest } from "#contract/cluster/standby.ts";
 import type { EventView, ProgressView } from "#contract/cluster/system.ts";
+import type { JoinProgress, JoinRequest, NodeUpgradeRequest, NodeView } from "#contract/nodes/nodes.ts";
 import type { LogMessage, LogQuery } from "#contract/services/tasks.ts";
 import type { AcceptedRisk, VolumeView } from "#contract/volumes/volumes.ts";
 import type { ExecQuery, ExecStream, OneOffQuery } from "./exec.ts";

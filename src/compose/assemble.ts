@@ -3,8 +3,6 @@
 // directory and variables. Pure except for reading files.
 
 import { posix } from "node:path";
-import type { KeyRow } from "./values/key-row.ts";
-import type { KnownKeys } from "./values/key-support.ts";
 import { type ReadFile, textOfFile } from "./tree/disk.ts";
 import { parseEnvFile } from "./tree/env-file.ts";
 import { extendServices, type ExtendScope } from "./tree/extends.ts";
@@ -22,6 +20,8 @@ import {
 } from "./tree/node.ts";
 import { MAX_NODES, MAX_TEXT_CHARS, parseFile } from "./tree/parse.ts";
 import { absolutePath, isRemote, rebaseFile } from "./tree/paths.ts";
+import type { KeyRow } from "./values/key-row.ts";
+import type { KnownKeys } from "./values/key-support.ts";
 
 /** The maximum number of files per stack. */
 const MAX_FILES = 500;

@@ -1,8 +1,8 @@
 // Adds Compose file locations to the coordinator's errors about a stack. The coordinator cannot do this, because it
 // receives only the stack's specification. Pure.
 
-import { type ComposeNode, get, type MapNode } from "./tree/node.ts";
 import { DavitError, type ErrorDetail } from "#core/base/errors.ts";
+import { type ComposeNode, get, type MapNode } from "./tree/node.ts";
 
 const SECTIONS = ["services", "volumes", "networks", "secrets"];
 

@@ -1,7 +1,7 @@
 // Reads the Compose profiles of services. A service with profiles is active only if one of them is selected. Pure.
 
-import { nonExtensionEntries } from "./values/reader.ts";
 import { type ComposeNode, get, type MapNode } from "./tree/node.ts";
+import { nonExtensionEntries } from "./values/reader.ts";
 
 /** The maximum number of services listed in the message when none is active. */
 const MAX_LISTED_SERVICES = 3;

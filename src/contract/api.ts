@@ -2,33 +2,33 @@
 
 import type { z } from "@hono/zod-openapi";
 import * as access from "./access/access.ts";
-import * as backups from "./volumes/backups.ts";
-import * as configs from "./services/configs.ts";
 import * as dashboard from "./access/dashboard.ts";
-import type { AnyEndpoint, ParamsOf } from "./base/endpoint.ts";
 import * as grants from "./access/grants.ts";
-import * as images from "./services/images.ts";
+import * as limits from "./access/limits.ts";
+import * as secrets from "./access/secrets.ts";
+import type { AnyEndpoint, ParamsOf } from "./base/endpoint.ts";
+import type { Infer } from "./base/infer.ts";
+import * as standby from "./cluster/standby.ts";
+import * as system from "./cluster/system.ts";
+import * as watch from "./cluster/watch.ts";
+import * as logRetention from "./monitoring/log-retention.ts";
+import * as notifications from "./monitoring/notifications.ts";
+import * as status from "./monitoring/status.ts";
+import * as usage from "./monitoring/usage.ts";
 import * as ingress from "./network/ingress.ts";
 import * as ipv6 from "./network/ipv6.ts";
-import * as jobs from "./services/jobs.ts";
-import * as limits from "./access/limits.ts";
-import * as logRetention from "./monitoring/log-retention.ts";
 import * as networks from "./network/networks.ts";
 import * as nodes from "./nodes/nodes.ts";
-import * as notifications from "./monitoring/notifications.ts";
-import type { Infer } from "./base/infer.ts";
+import * as configs from "./services/configs.ts";
+import * as images from "./services/images.ts";
+import * as jobs from "./services/jobs.ts";
 import * as rollouts from "./services/rollouts.ts";
-import * as secrets from "./access/secrets.ts";
 import * as services from "./services/services.ts";
 import * as stacks from "./services/stacks.ts";
-import * as standby from "./cluster/standby.ts";
-import * as status from "./monitoring/status.ts";
-import * as system from "./cluster/system.ts";
 import * as taskStreams from "./services/task-streams.ts";
 import * as tasks from "./services/tasks.ts";
-import * as usage from "./monitoring/usage.ts";
+import * as backups from "./volumes/backups.ts";
 import * as volumes from "./volumes/volumes.ts";
-import * as watch from "./cluster/watch.ts";
 
 const CONTRACT = {
   ...system,

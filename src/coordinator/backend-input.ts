@@ -6,17 +6,17 @@ import type { Node } from "#core/model/records.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import type { Store } from "#ports/store.ts";
 import type { AgentCalls } from "./agent-client/agent-calls.ts";
-import type { AuditLogController } from "./monitoring/audit-log-controller.ts";
 import type { ContextSources } from "./base/command-context.ts";
 import type { CommitQueue } from "./base/commit-queue.ts";
 import type { Coordinator } from "./control/coordinator.ts";
+import type { AuditLogController } from "./monitoring/audit-log-controller.ts";
 import type { AgentUpgrades } from "./nodes/agent-upgrades.ts";
 import type { NodeJoiner } from "./nodes/join.ts";
 import type { AccessLinks } from "./nodes/node-access.ts";
-import type { StagingCleanupController } from "./volumes/staging-cleanup-controller.ts";
-import type { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
 import type { VolumeClient } from "./volumes/clients/volume-client.ts";
 import type { VolumeStoreClient } from "./volumes/clients/volume-store-client.ts";
+import type { StagingCleanupController } from "./volumes/staging-cleanup-controller.ts";
+import type { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
 import type { VolumeTransferController } from "./volumes/volume-transfer-controller.ts";
 
 export type BackendInput = ContextSources & {

@@ -1,28 +1,28 @@
 // Implements the Backend interface, through which the HTTP API reaches the commit queue, the controllers and the nodes.
 // A "world" is the stored state plus runtime data such as node reachability.
 
-import type { PortSpec } from "#core/model/services/service-spec.ts";
-import { nodesListeningOn } from "#core/commands/network/published-ports.ts";
-import { inspectCertificate } from "#certificates/inspect.ts";
 import type { Backend, NodeSessionStatus, TaskExecOptions, TaskLogOptions } from "#api/backend/backend.ts";
-import type { CommandContext } from "#core/commands/base/command.ts";
-import { guarded } from "#core/confinement/guard.ts";
+import { inspectCertificate } from "#certificates/inspect.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { NodeId, TaskId, TokenId } from "#core/base/ids.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import type { CommandContext } from "#core/commands/base/command.ts";
+import { nodesListeningOn } from "#core/commands/network/published-ports.ts";
+import { guarded } from "#core/confinement/guard.ts";
+import { isOfflineEdgeNode } from "#core/facts/nodes/nodes.ts";
+import { knownFilesOf } from "#core/facts/volumes/sent-files.ts";
 import type { Node } from "#core/model/records.ts";
+import type { PortSpec } from "#core/model/services/service-spec.ts";
 import type { World } from "#core/model/world.ts";
 import type { ExecQuery, LogQuery } from "#core/protocol/agent-api.ts";
-import { isOfflineEdgeNode } from "#core/facts/nodes/nodes.ts";
 import type { BackendInput } from "./backend-input.ts";
 import { commandContextFactory } from "./base/command-context.ts";
 import { checkLogin } from "./images/login-check-controller.ts";
+import { startLineMatcher } from "./monitoring/line-matcher.ts";
+import { verifyHostKey, nodeOf } from "./nodes/node-access.ts";
 import { drainAndRemoveNode } from "./nodes/remove-node.ts";
 import { replaceHost } from "./nodes/replace-host.ts";
 import { findMissingVolumes } from "./volumes/clients/volume-store-client.ts";
-import { verifyHostKey, nodeOf } from "./nodes/node-access.ts";
-import { startLineMatcher } from "./monitoring/line-matcher.ts";
-import { knownFilesOf } from "#core/facts/volumes/sent-files.ts";
 
 /** Creates the backend of the API for the real coordinator. */
 export function createBackend(input: BackendInput): Backend {

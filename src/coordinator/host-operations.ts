@@ -1,51 +1,51 @@
 // Sets up the operations that the coordinator runs on hosts, over SSH and through agents. They cover joins, upgrades,
 // removals, volumes, images, and calls such as `logs` and `exec`.
 
+import type { NodeId } from "#core/base/ids.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { gatewaysOf } from "#core/facts/nodes/sites.ts";
 import { nodeSupports } from "#core/model/features.ts";
-import type { NodeId } from "#core/base/ids.ts";
 import type { Node } from "#core/model/records.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import type { Log } from "#ports/log.ts";
-import { deleteVolume, filesSince } from "#ssh/host-data/host-volumes.ts";
 import { createKeyPair } from "#ssh/base/key-pair.ts";
+import { deleteVolume, filesSince } from "#ssh/host-data/host-volumes.ts";
 import { createAgentCalls } from "./agent-client/agent-calls.ts";
 import { createAgentShell } from "./agent-client/agent-shell.ts";
 import { type AgentClient, createAgentClient } from "./agent-client/client.ts";
 import { createHostStream } from "./agent-client/host-stream.ts";
+import type { SshConnections } from "./agent-client/ssh-connections.ts";
 import { createVolumeOperations } from "./agent-client/volume-operations.ts";
 import type { BackendInput } from "./backend-input.ts";
 import { commandContextFactory, type ContextSources } from "./base/command-context.ts";
 import type { CommitQueue } from "./base/commit-queue.ts";
-import type { Controller } from "./controllers/controller.ts";
 import type { Coordinator } from "./control/coordinator.ts";
-import { DigestAdoptionController } from "./images/digest-adoption-controller.ts";
-import { LoginCheckController } from "./images/login-check-controller.ts";
+import type { Controller } from "./controllers/controller.ts";
 import { BlobDeliveryController } from "./images/blob-delivery-controller.ts";
+import { DigestAdoptionController } from "./images/digest-adoption-controller.ts";
 import { ImageCleanupController } from "./images/image-cleanup-controller.ts";
-import { ImageDeliveryController } from "./images/image-delivery-controller.ts";
 import { createImageClient } from "./images/image-client.ts";
+import { ImageDeliveryController } from "./images/image-delivery-controller.ts";
+import { LoginCheckController } from "./images/login-check-controller.ts";
 import type { AgentAuth } from "./keys/trust.ts";
+import { AddressChangeController } from "./nodes/address-change-controller.ts";
 import type { AgentBinaryProvider } from "./nodes/agent-binary.ts";
 import { AgentUpgrades } from "./nodes/agent-upgrades.ts";
 import { createHostCleanupController } from "./nodes/clean-host.ts";
-import { createVolumeControllers, type VolumeClients } from "./volumes/volume-controllers.ts";
-import { createVolumeReplicaClient } from "./volumes/volume-replica-client.ts";
+import { answerDevice } from "./nodes/device-requests.ts";
+import { EdgeUpgradeController } from "./nodes/edge-upgrade-controller.ts";
+import { InvitationController } from "./nodes/invitation-controller.ts";
 import { NodeJoiner, type NodeJoinerInput } from "./nodes/join.ts";
-import { createNodePipe } from "./volumes/legacy/node-pipes.ts";
 import { createPeerPipe } from "./volumes/clients/peer-pipes.ts";
-import { createLegacyRestic } from "./volumes/legacy/restic-runner.ts";
 import { createRepositoryClient } from "./volumes/clients/repository-client.ts";
 import { createResticClient } from "./volumes/clients/restic-client.ts";
-import type { VolumeBackupControllerInput } from "./volumes/volume-backup-controller.ts";
 import { createVolumeClient, type VolumeClientInput } from "./volumes/clients/volume-client.ts";
 import { createVolumeStoreClient } from "./volumes/clients/volume-store-client.ts";
-import { AddressChangeController } from "./nodes/address-change-controller.ts";
-import { answerDevice } from "./nodes/device-requests.ts";
-import { InvitationController } from "./nodes/invitation-controller.ts";
-import { EdgeUpgradeController } from "./nodes/edge-upgrade-controller.ts";
-import type { SshConnections } from "./agent-client/ssh-connections.ts";
+import { createNodePipe } from "./volumes/legacy/node-pipes.ts";
+import { createLegacyRestic } from "./volumes/legacy/restic-runner.ts";
+import type { VolumeBackupControllerInput } from "./volumes/volume-backup-controller.ts";
+import { createVolumeControllers, type VolumeClients } from "./volumes/volume-controllers.ts";
+import { createVolumeReplicaClient } from "./volumes/volume-replica-client.ts";
 
 type HostOperationsInput = SshConnections &
   ContextSources &

@@ -3,11 +3,12 @@
 
 import { DEFAULT_RESTART } from "#compose/spec/deploy.ts";
 import { HEALTHCHECK_DEFAULTS } from "#compose/spec/health.ts";
-import { MIN_HEALTH_DURATION_MS } from "#contract/base/constants.ts";
 import { comparePorts, DYNAMIC_PORTS } from "#compose/spec/ports.ts";
 import { DEFAULT_JOB, DEFAULT_JOB_RESTART_POLICY } from "#compose/x-davit/job.ts";
+import { MIN_HEALTH_DURATION_MS } from "#contract/base/constants.ts";
 import { unknownPlaceholders } from "#core/assignments/templates.ts";
 import { byName, compareBy } from "#core/base/compare.ts";
+import { parseConstraint, renderConstraint } from "#core/facts/nodes/constraint.ts";
 import {
   DEFAULT_STOP_GRACE_MS,
   type ContainerSpec,
@@ -25,7 +26,6 @@ import {
   type ServiceSpec,
 } from "#core/model/services/service-spec.ts";
 import { DEFAULT_UPDATE_POLICY, type UpdatePolicy } from "#core/model/services/update-policy.ts";
-import { parseConstraint, renderConstraint } from "#core/facts/nodes/constraint.ts";
 import {
   defined,
   HOST_NETWORK,

@@ -1,8 +1,8 @@
 // Defines what the handlers of the Docker API get and return, and the helpers that several of them use.
 
 import type { DavitClient } from "#client/types.ts";
-import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import type { ClusterReader, Timers } from "./cluster-reader.ts";
 import { invalidField } from "./shapes.ts";
 

@@ -7,11 +7,11 @@ import { deepEqual } from "#core/base/canonical.ts";
 import { isClusterImage, normalizeImageName } from "#core/model/services/image.ts";
 import type { Mount } from "#core/model/services/mounts.ts";
 import type { NetworkAttachment, PortSpec, ServiceSpec } from "#core/model/services/service-spec.ts";
+import { automaticAfter } from "#core/model/services/update-policy.ts";
 import { fromSwarmSpec, withSortedLists } from "./from-swarm.ts";
 import { isRecord } from "./shapes.ts";
 import type { SwarmServiceSpec } from "./swarm-types.ts";
 import { type TranslationContext, toSwarmSpec } from "./to-swarm.ts";
-import { automaticAfter } from "#core/model/services/update-policy.ts";
 
 type KeyOf = (item: never) => string;
 

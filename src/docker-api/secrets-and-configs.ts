@@ -1,8 +1,8 @@
 // Handles the Docker API's requests for secrets and configs. Unlike in Swarm, an update may change their data.
 
 import type { DavitClient } from "#client/types.ts";
-import type { ConfigView } from "#contract/services/configs.ts";
 import type { SecretView } from "#contract/access/secrets.ts";
+import type { ConfigView } from "#contract/services/configs.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { defined, splitStackLabel, withStackLabel } from "./conventions.ts";
 import { filterList, type FilterRules, hasLabel } from "./filters.ts";

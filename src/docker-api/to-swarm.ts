@@ -2,8 +2,9 @@
 // merge.ts keeps them when a client sends the specification back in an update. Pure.
 
 import { deepEqual } from "#core/base/canonical.ts";
-import { isClusterImage, splitDigest, withTag } from "#core/model/services/image.ts";
 import { isIpv4, isIpv6 } from "#core/base/ip-address.ts";
+import { parseConstraint, renderConstraint } from "#core/facts/nodes/constraint.ts";
+import { isClusterImage, splitDigest, withTag } from "#core/model/services/image.ts";
 import type { ConfigMount, Mount, SecretMount } from "#core/model/services/mounts.ts";
 import {
   type Constraint,
@@ -15,7 +16,6 @@ import {
   type ServiceSpec,
 } from "#core/model/services/service-spec.ts";
 import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
-import { parseConstraint, renderConstraint } from "#core/facts/nodes/constraint.ts";
 import {
   defined,
   HOST_NETWORK,

@@ -1,10 +1,10 @@
 // Translates davit's views of services, tasks and nodes to Swarm's objects. Pure.
 
-import { isIpv6, withoutBrackets } from "#core/base/ip-address.ts";
-import type { JobView } from "#contract/services/jobs.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { JobView } from "#contract/services/jobs.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
+import { isIpv6, withoutBrackets } from "#core/base/ip-address.ts";
 import type { HostPort } from "#core/model/records.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import type { ServiceSpecs } from "./cluster-reader.ts";

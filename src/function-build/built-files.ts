@@ -5,15 +5,15 @@ import { basename, dirname, join, relative } from "node:path";
 import { formatPathList } from "#compose/resources/local-mounts.ts";
 import type { CollectedFiles, FileRequest } from "#compose/x-davit/function-files.ts";
 import { elfArchitectureOf } from "#core/base/elf.ts";
-import { FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
 import { DATA_LINK, PACKAGES_FOLDER } from "#core/model/functions/function-files.ts";
+import { FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
 import { type LocalEntry, PROJECT_LIMITS } from "#core/model/volumes/stored-folder.ts";
 import { folderContains, isPrivateName } from "./files-rules.ts";
 import { DATABASE_FILE, MAX_KEY_FILE_BYTES } from "./files.ts";
+import { HIDDEN_BUILD_FOLDER, topFolderOf } from "./frameworks.ts";
 import { isInPackage, packageNameOf } from "./packages-rules.ts";
 import { findPackage, type InstalledPackage, listPackageFiles, readManifest } from "./packages.ts";
 import { SOURCE_FILE_PATTERN } from "./project.ts";
-import { HIDDEN_BUILD_FOLDER, topFolderOf } from "./frameworks.ts";
 import type { Server } from "./start.ts";
 
 const PRIVATE_KEY = /-----BEGIN [A-Z ]*PRIVATE KEY[A-Z ]*-----(?:\\[rn]|\s)+[\w+/]{4}/;

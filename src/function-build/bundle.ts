@@ -3,6 +3,7 @@
 
 import { readFileSync, realpathSync } from "node:fs";
 import { basename, dirname, relative, resolve } from "node:path";
+import { readDiskFile } from "#compose-disk/read-file.ts";
 import { textOfFile } from "#compose/tree/disk.ts";
 import type { BundleMessage } from "#compose/x-davit/function-files.ts";
 import type { Bundle } from "#compose/x-davit/function.ts";
@@ -14,7 +15,6 @@ import {
   MAX_BUNDLE_BYTES,
   RUNTIME_GLOBAL,
 } from "#core/model/functions/function.ts";
-import { readDiskFile } from "#compose-disk/read-file.ts";
 import { buildWithImports, type ImportOptions, VIRTUAL_NAMESPACE } from "./imports.ts";
 import { isInPackage, withLenientImports } from "./packages-rules.ts";
 import { makePortable, type SourceMap } from "./portable.ts";

@@ -4,11 +4,11 @@
 
 import { readdirSync, readFileSync, realpathSync, type Stats, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
-import type { CollectedFiles, FileRequest } from "#compose/x-davit/function-files.ts";
 import { formatPathList } from "#compose/resources/local-mounts.ts";
+import type { CollectedFiles, FileRequest } from "#compose/x-davit/function-files.ts";
 import { reasonOf } from "#core/base/errors.ts";
-import { FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
 import { DATA_LINK, PACKAGES_FOLDER } from "#core/model/functions/function-files.ts";
+import { FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
 import {
   type FolderLimits,
   type LocalEntry,

@@ -6,8 +6,8 @@ import { basename, dirname, join, relative } from "node:path";
 import { formatPathList } from "#compose/resources/local-mounts.ts";
 import type { CollectedFiles, FileRequest } from "#compose/x-davit/function-files.ts";
 import type { LocalEntry } from "#core/model/volumes/stored-folder.ts";
-import { BUILD_FOLDERS, HIDDEN_BUILD_FOLDER } from "./frameworks.ts";
 import { folderContains } from "./files-rules.ts";
+import { BUILD_FOLDERS, HIDDEN_BUILD_FOLDER } from "./frameworks.ts";
 import { GitIgnore } from "./git-ignore.ts";
 import { isInPackage } from "./packages-rules.ts";
 

@@ -4,9 +4,9 @@ import { readFileSync } from "node:fs";
 import { relative } from "node:path";
 import { FILE_VARIABLES } from "#core/model/functions/function-files.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
-import { readManifest } from "./packages.ts";
 import { listSources } from "./build-age.ts";
 import { type Pitfall, PITFALLS } from "./frameworks.ts";
+import { readManifest } from "./packages.ts";
 
 export function pitfallWarnings(root: string, spec: ServiceSpec): readonly string[] {
   const route = spec.ingress?.find(({ redirectTo }) => redirectTo === undefined);

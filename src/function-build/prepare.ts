@@ -16,21 +16,21 @@ import {
 } from "#core/model/functions/function-files.ts";
 import { LOADED_EXPORTS, RUNTIME_VARIABLES } from "#core/model/functions/function.ts";
 import { PROJECT_LIMITS } from "#core/model/volumes/stored-folder.ts";
+import { listSources, warnOfOldBuild } from "./build-age.ts";
+import { collectServerFiles, targetOf, withoutSecrets } from "./built-files.ts";
 import { type BundleResult, readSource } from "./bundle.ts";
 import { bundleOf, bundleWithFiles, functionProject, siteBundle } from "./files-bundle.ts";
 import { folderContains } from "./files-rules.ts";
 import { collectFiles } from "./files.ts";
+import { BUILD_FOLDERS, type Framework, topFolderOf } from "./frameworks.ts";
+import { type OwnCode, readOwnCode } from "./own-code.ts";
 import { withoutCommentLines } from "./packages-rules.ts";
 import { readManifest } from "./packages.ts";
 import { isFolder, readProject, SOURCE_FILE_PATTERN } from "./project.ts";
+import { findStart, type Server } from "./start.ts";
 import { packagesNamedBy } from "./unbundled.ts";
 import { findUnsupported } from "./unsupported.ts";
 import { findProjectWrites, writesOutsideData } from "./writes.ts";
-import { listSources, warnOfOldBuild } from "./build-age.ts";
-import { collectServerFiles, targetOf, withoutSecrets } from "./built-files.ts";
-import { BUILD_FOLDERS, type Framework, topFolderOf } from "./frameworks.ts";
-import { type OwnCode, readOwnCode } from "./own-code.ts";
-import { findStart, type Server } from "./start.ts";
 
 const STAYS_BUNDLED =
   "it is bundled, so it may lack files. To send the built project as it is, add --start auto, or in a Compose file start: auto. The value bundle ends this warning";

@@ -5,10 +5,10 @@ import { existsSync, statSync } from "node:fs";
 import { basename, join, relative, resolve } from "node:path";
 import { START_AUTO } from "#core/model/functions/function-files.ts";
 import { folderContains } from "./files-rules.ts";
+import { BUILD_FOLDERS, type Framework, FRAMEWORKS, isSite, topFolderOf } from "./frameworks.ts";
 import { findPackage, type InstalledPackage, readManifest } from "./packages.ts";
 import { hasFinishedPage, isFolder, looksLikeServer, mayExportHandler, SOURCE_FILE_PATTERN } from "./project.ts";
 import { type Command, parseCommand } from "./start-command.ts";
-import { BUILD_FOLDERS, type Framework, FRAMEWORKS, isSite, topFolderOf } from "./frameworks.ts";
 
 /** `entry` is relative to the project. `owner` is the package that has this file. */
 type Program = { readonly entry: string; readonly owner?: InstalledPackage };

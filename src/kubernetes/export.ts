@@ -4,12 +4,7 @@
 import { DavitError } from "#core/base/errors.ts";
 import type { Dependency, ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import { autoscalersOf } from "./autoscaler.ts";
-import { claimManifests } from "./claims.ts";
-import { configMaps } from "./pod/configs.ts";
 import { createStackContext, type ServiceContext, type StackContext } from "./base/context.ts";
-import { environmentOf } from "./pod/environment.ts";
-import { addFunctionNotes, withoutBundles } from "./functions.ts";
-import { checkRoutes, ingressOf, addRouteNotes, routesTo } from "./ingress.ts";
 import {
   withoutUndefinedFields,
   type ExportResult,
@@ -17,10 +12,15 @@ import {
   type Manifest,
   type Note,
 } from "./base/manifest.ts";
-import { podMountsOf } from "./pod/mounts.ts";
-import { networkPolicies } from "./network-policies.ts";
-import { priorityClasses } from "./pod/priorities.ts";
+import { claimManifests } from "./claims.ts";
 import { addEndpointNotes } from "./endpoint-notes.ts";
+import { addFunctionNotes, withoutBundles } from "./functions.ts";
+import { checkRoutes, ingressOf, addRouteNotes, routesTo } from "./ingress.ts";
+import { networkPolicies } from "./network-policies.ts";
+import { configMaps } from "./pod/configs.ts";
+import { environmentOf } from "./pod/environment.ts";
+import { podMountsOf } from "./pod/mounts.ts";
+import { priorityClasses } from "./pod/priorities.ts";
 import { type ServicePorts, servicePortsOf, servicesOf } from "./services.ts";
 import { workloadOf } from "./workload.ts";
 

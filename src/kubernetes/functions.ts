@@ -1,11 +1,11 @@
 // Handles davit's serverless functions in the Kubernetes export. Kubernetes has no runtime for their code bundles. So
 // only their workloads, variables and routes are exported, and a note tells the user which image to build. Pure.
 
-import { BUNDLE_FOLDER, FUNCTION_IMAGE, FUNCTION_PORT, isServerlessFunction } from "#core/model/functions/function.ts";
 import { FILES_FOLDER } from "#core/model/functions/function-files.ts";
+import { BUNDLE_FOLDER, FUNCTION_IMAGE, FUNCTION_PORT, isServerlessFunction } from "#core/model/functions/function.ts";
+import { isProgram, PROGRAM_FOLDER, PROGRAM_IMAGE } from "#core/model/services/program.ts";
 import type { ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import type { ServiceContext } from "./base/context.ts";
-import { isProgram, PROGRAM_FOLDER, PROGRAM_IMAGE } from "#core/model/services/program.ts";
 
 /** Removes the code and files of functions and programs: their mounts, and the configs that hold their chunks (`parts`). */
 export function withoutBundles(stack: StackSpec): StackSpec {

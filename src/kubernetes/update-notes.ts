@@ -1,8 +1,8 @@
 // Adds notes (warnings in the export) for the update, rollback and restart settings of a service that Kubernetes lacks
 // or handles differently. Pure.
 
-import { FENCING_TOKEN_VARIABLE } from "#core/model/services/fencing-token.ts";
 import { DEFAULT_TASK_LEASE_MS } from "#core/model/nodes/lease.ts";
+import { FENCING_TOKEN_VARIABLE } from "#core/model/services/fencing-token.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
 import type { ServiceContext } from "./base/context.ts";

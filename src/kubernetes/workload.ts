@@ -3,9 +3,9 @@
 // behaviour get a note for the user. Pure.
 
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
-import { claimTemplate } from "./claims.ts";
 import { annotationsOf, type ServiceContext, type StackContext } from "./base/context.ts";
 import { type ManifestFields, type Manifest, toSeconds, nonEmpty } from "./base/manifest.ts";
+import { claimTemplate } from "./claims.ts";
 import type { PodMounts } from "./pod/mounts.ts";
 import { type PodInput, podTemplateOf } from "./pod/pod.ts";
 import { scheduleOf } from "./schedules.ts";

@@ -1,8 +1,8 @@
 // Defines the interfaces for issuing certificates, by an ACME server or by the cluster's own CA. Certificates and keys
 // are PEM.
 
-import type { AcmeAccount } from "#core/model/network/certificate.ts";
 import { DavitError } from "#core/base/errors.ts";
+import type { AcmeAccount } from "#core/model/network/certificate.ts";
 
 /** Proves control of a host name: an HTTP-01 response or a DNS-01 record. */
 export type ChallengeResponse =

@@ -1,9 +1,9 @@
 // Defines the agent's interface to a node's container engine. The Docker adapter translates it to the engine's API, and
 // the simulator has its own implementation. All methods reject with EngineError and never retry.
 
-import type { ResourceSpec } from "#core/model/services/service-spec.ts";
 import type { TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
 import type { ImageVolumes } from "#core/model/services/mounts.ts";
+import type { ResourceSpec } from "#core/model/services/service-spec.ts";
 
 /** The driver of an existing volume, and the options with which the volume was created. */
 export type VolumeDriver = { readonly driver: string; readonly options: Readonly<Record<string, string>> };

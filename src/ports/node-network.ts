@@ -3,7 +3,7 @@
 // reconciles its own part idempotently. The simulator replaces all of these controllers.
 
 import type { NodeId, ServiceId, TaskId } from "#core/base/ids.ts";
-import type { NodeStatus } from "#core/model/records.ts";
+import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
 import type {
   CertificateRoutes,
   ChallengeRoutes,
@@ -12,7 +12,7 @@ import type {
   NetworkRoutes,
   ServiceRoutes,
 } from "#core/model/network/routes.ts";
-import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
+import type { NodeStatus } from "#core/model/records.ts";
 
 /**
  * The input of every network controller. Each endpoint's load-balancing state (`standing`) already includes the

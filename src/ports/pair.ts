@@ -1,9 +1,9 @@
 // Defines what a member of a pair (a primary coordinator and its standby) needs from the outside world: its own copy of
 // the database, and connections to the other member and to the agents.
 
-import type { StoredImage } from "#core/model/services/image.ts";
 import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { IssuerKey, Node } from "#core/model/records.ts";
+import type { StoredImage } from "#core/model/services/image.ts";
 import type { State } from "#core/model/world.ts";
 import type { PairReply, PairRequest } from "#core/pair/messages.ts";
 import type { DatabaseHead, PairRecord } from "#core/pair/pair-record.ts";

@@ -1,10 +1,10 @@
 // Defines the interface to the persistent store: load all records, commit a batch and read the history. The commit
 // queue ensures that only one commit runs at a time.
 
-import type { AuditDraft, AuditEntry, Change, DavitEvent, EventDraft, RecordKind } from "#core/model/records.ts";
 import type { DeniedRequest } from "#core/facts/access/denied-requests.ts";
-import type { MutableState } from "#core/model/world.ts";
 import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
+import type { AuditDraft, AuditEntry, Change, DavitEvent, EventDraft, RecordKind } from "#core/model/records.ts";
+import type { MutableState } from "#core/model/world.ts";
 
 /**
  * A condition for a commit: the record's version number must equal `index`. An `index` of 0 means that the record must

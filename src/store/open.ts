@@ -5,11 +5,11 @@ import { mkdirSync } from "node:fs";
 import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
 import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { RecordKind } from "#core/model/records.ts";
+import type { AuditEntry } from "#core/model/records.ts";
 import { emptyState } from "#core/model/world.ts";
 import type { Clock } from "#ports/clock.ts";
 import { MEMBER_RECORD_KINDS, type PairMemberStore, type RecordedWrite } from "#ports/pair.ts";
 import type { CommitResult, LoadedState } from "#ports/store.ts";
-import type { AuditEntry } from "#core/model/records.ts";
 import type { DatabaseSnapshot, StoreCall, StoreReply } from "./messages.ts";
 import { MIGRATIONS } from "./migrations.ts";
 

@@ -5,9 +5,9 @@ import { type LoadInput, loadStack } from "#compose/load.ts";
 import { renderComposeValue } from "#compose/render.ts";
 import type { ReadFile } from "#compose/tree/disk.ts";
 import { renderProblem } from "#compose/tree/node.ts";
-import { checkStack } from "#core/commands/checks/check-spec.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { idSourceFrom } from "#core/base/ids.ts";
+import { checkStack } from "#core/commands/checks/check-spec.ts";
 import type { Translation } from "./translate.ts";
 import type { Fields } from "./values.ts";
 

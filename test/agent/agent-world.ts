@@ -1,28 +1,28 @@
 // Runs a whole agent in memory: the real core with its planner, sessions and stores, over fake ports. Tests can restart
 // the agent, as systemd would, or reboot its host.
 
-import type { AgentFrame } from "#core/protocol/frames.ts";
 import { asId, type TaskId } from "#core/base/ids.ts";
-import type { TaskStatus } from "#core/model/records.ts";
 import type { NodeAssignment, TaskAssignment, Assignments, AssignmentSection } from "#core/model/assignments.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import type { AgentFrame } from "#core/protocol/frames.ts";
 import type { ConnectionCounter, NetworkController } from "#ports/node-network.ts";
 import type { Signer, Verifier } from "#ports/signer.ts";
 import { createHasher } from "#system/hasher.ts";
-import { AgentCore } from "#workers/agent/control/agent-core.ts";
-import { bridgeOptions } from "#workers/agent/engine/bridge-options.ts";
-import type { ListeningSocket } from "#workers/agent/host/listening.ts";
-import type { ProbeResult } from "#workers/agent/tasks/prober.ts";
-import type { Freezer } from "#workers/agent/sleep/light-sleep.ts";
-import type { PeerDeps } from "#workers/agent/peers/peers.ts";
-import { createCipher } from "#workers/agent/state/secret-key.ts";
-import { IssuerKeys } from "#workers/agent/session/issuer.ts";
 import { FakeClock, settle } from "#test/fakes/fake-clock.ts";
 import { FakeEngine } from "#test/fakes/fake-engine.ts";
 import { FakeWatchdog } from "#test/fakes/fake-watchdog.ts";
 import { MemoryDisk } from "#test/fakes/memory-disk.ts";
-import { template } from "#test/fakes/world-model.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
+import { template } from "#test/fakes/world-model.ts";
+import { AgentCore } from "#workers/agent/control/agent-core.ts";
+import { bridgeOptions } from "#workers/agent/engine/bridge-options.ts";
+import type { ListeningSocket } from "#workers/agent/host/listening.ts";
+import type { PeerDeps } from "#workers/agent/peers/peers.ts";
+import { IssuerKeys } from "#workers/agent/session/issuer.ts";
+import type { Freezer } from "#workers/agent/sleep/light-sleep.ts";
+import { createCipher } from "#workers/agent/state/secret-key.ts";
 import type { LogStore } from "#workers/agent/tasks/log-saver.ts";
+import type { ProbeResult } from "#workers/agent/tasks/prober.ts";
 
 export const CLUSTER_ID = "c".repeat(25);
 export const NODE_ID = asId<"node">("n".repeat(25));

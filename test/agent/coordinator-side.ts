@@ -2,21 +2,21 @@
 // Several instances can share one key, to simulate coordinator restarts or a stale coordinator that runs on a copy of
 // the data.
 
-import { type EpochHistory, LEASE_MS } from "#core/model/nodes/lease.ts";
-import { asId } from "#core/base/ids.ts";
-import type { Node, TaskStatus } from "#core/model/records.ts";
-import type { Routes } from "#core/model/network/routes.ts";
-import type { Assignments } from "#core/model/assignments.ts";
-import type { Claims } from "#ports/signer.ts";
 import { createIssuerKey, type IssuerKeyPair } from "#auth/keys.ts";
 import { createSigner } from "#auth/signer.ts";
 import { createVerifier } from "#auth/verifier.ts";
-import { NodeSession, type SessionContext } from "#coordinator/sessions/node-session.ts";
 import { RoutesUpdateCache } from "#coordinator/documents/routes-updates.ts";
 import { createTrust, type AgentAuth } from "#coordinator/keys/trust.ts";
+import { NodeSession, type SessionContext } from "#coordinator/sessions/node-session.ts";
+import { asId } from "#core/base/ids.ts";
+import type { Assignments } from "#core/model/assignments.ts";
+import type { Routes } from "#core/model/network/routes.ts";
+import { type EpochHistory, LEASE_MS } from "#core/model/nodes/lease.ts";
+import type { Node, TaskStatus } from "#core/model/records.ts";
+import type { Claims } from "#ports/signer.ts";
 import { type FakeClock } from "#test/fakes/fake-clock.ts";
-import { AgentWorld, CLUSTER_ID, NODE, NODE_ID, sectionsOf } from "./agent-world.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
+import { AgentWorld, CLUSTER_ID, NODE, NODE_ID, sectionsOf } from "./agent-world.ts";
 import { createLink, type Link } from "./link.ts";
 
 export type Keys = { readonly issuer: IssuerKeyPair; readonly agent: IssuerKeyPair };

@@ -2,8 +2,8 @@
 // the real codec in order. Tests can alter frames or cut either direction, which silently drops frames as a network
 // would.
 
-import { type AgentFrame, type CoordinatorFrame, type Frame } from "#core/protocol/frames.ts";
 import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
+import { type AgentFrame, type CoordinatorFrame, type Frame } from "#core/protocol/frames.ts";
 import type { ControlStream } from "#ports/node-session.ts";
 import type { AgentStream } from "#workers/agent/session/shared.ts";
 

@@ -1,8 +1,8 @@
 // Fills a served cluster with records of every kind, for tests that check every API response.
 
-import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
 import type { CertificateRequest } from "#contract/network/ingress.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { networkOf, serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";
 import { deploy, type Serving } from "./serving.ts";

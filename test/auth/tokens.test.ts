@@ -2,9 +2,9 @@
 
 import { describe, expect, test } from "vitest";
 import { checkClaims, type ExpectedClaims } from "#auth/claims.ts";
+import { encrypt, decrypt } from "#auth/encryption.ts";
 import { createIssuerKey } from "#auth/keys.ts";
 import { isAllowed, mayDeployAnyStack, scopesOfRole } from "#auth/roles.ts";
-import { encrypt, decrypt } from "#auth/encryption.ts";
 import { createSigner } from "#auth/signer.ts";
 import { createVerifier } from "#auth/verifier.ts";
 import { DavitError } from "#core/base/errors.ts";

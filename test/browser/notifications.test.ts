@@ -1,8 +1,8 @@
 // Tests the dashboard's Notifications page in a real browser, with a receiver on loopback.
 
 import { expect, test } from "vitest";
-import { expectText, navigate, submitDialog } from "./chromium.ts";
 import { addChannels, startReceiver } from "./channels.ts";
+import { expectText, navigate, submitDialog } from "./chromium.ts";
 import { createShopOpener } from "./shop.ts";
 
 const openShop = createShopOpener();

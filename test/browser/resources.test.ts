@@ -3,6 +3,7 @@
 import { expect, test } from "vitest";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
+import { recordRunFailure } from "#core/commands/backups/backup-results.ts";
 import { encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { expectText, navigate, submitDialog, terminalOf } from "./chromium.ts";
@@ -15,7 +16,6 @@ import {
   useCurrentAgents,
 } from "./resources.ts";
 import { createShopOpener } from "./shop.ts";
-import { recordRunFailure } from "#core/commands/backups/backup-results.ts";
 
 const openShop = createShopOpener();
 

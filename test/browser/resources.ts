@@ -2,13 +2,13 @@
 // out backups and restores.
 
 import { expect, vi } from "vitest";
+import { recordBackup, recordRestoreStaged } from "#core/commands/backups/backup-results.ts";
 import { addImage } from "#core/commands/images/images.ts";
 import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { deploy, type Serving } from "#test/api/serving.ts";
 import { load } from "#test/compose/harness.ts";
 import { POLL_OPTIONS } from "#test/dashboard/serving.ts";
-import { recordBackup, recordRestoreStaged } from "#core/commands/backups/backup-results.ts";
 
 const FUNCTION = `
 services:

@@ -4,10 +4,10 @@
 import { Duplex } from "node:stream";
 import type { Browser, Locator } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished } from "vitest";
-import { deployUpload } from "#dashboard/deploy.ts";
-import { createUploadLoader } from "#dashboard/upload-loader.ts";
 import type { Role } from "#core/model/records.ts";
 import { encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
+import { deployUpload } from "#dashboard/deploy.ts";
+import { createUploadLoader } from "#dashboard/upload-loader.ts";
 import { ownCertificate } from "#test/api/populate-cluster.ts";
 import { serve, type Serving } from "#test/api/serving.ts";
 import { runDashboard, type RunningDashboard } from "#test/dashboard/serving.ts";

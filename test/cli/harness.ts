@@ -2,14 +2,14 @@
 // delays elapse immediately; longer ones elapse when the test advances the clock.
 
 import { Readable } from "node:stream";
+import { type CliContext, columnsOf, type StreamName, type Terminal, type CoordinatorHost } from "#cli/base/context.ts";
 import type { Cluster, ClusterFlags } from "#cli/connection/choose-cluster.ts";
 import { ClusterSelection } from "#cli/connection/cluster-selection.ts";
+import { runCommandLine } from "#cli/run.ts";
 import type { DavitClient } from "#client/types.ts";
-import { type CliContext, columnsOf, type StreamName, type Terminal, type CoordinatorHost } from "#cli/base/context.ts";
+import { UP_HELP } from "#coordinator/base/options.ts";
 import type { Restorer } from "#ports/restorer.ts";
 import { createNextRunCalculator } from "#system/calendar.ts";
-import { runCommandLine } from "#cli/run.ts";
-import { UP_HELP } from "#coordinator/base/options.ts";
 
 export type HarnessOptions = {
   readonly client?: DavitClient;

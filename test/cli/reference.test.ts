@@ -4,10 +4,10 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { wrapWords } from "../../scripts/wrap-words.ts";
 import { EXIT } from "#cli/base/exit-codes.ts";
 import { argumentRows, usageOf } from "#cli/help/help.ts";
 import { UP_HELP } from "#coordinator/base/options.ts";
+import { wrapWords } from "../../scripts/wrap-words.ts";
 import { type CommandEntry, type FlagEntry, flagsOf, visibleCommands } from "./command-tree.ts";
 
 const PAGE = join(import.meta.dirname, "../../docs/cli.md");

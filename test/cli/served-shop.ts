@@ -4,8 +4,8 @@ import { expect } from "vitest";
 import { asId, type VolumeId } from "#core/base/ids.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { deploy, serve, type Serving } from "#test/api/serving.ts";
-import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 
 export const [N1, N2] = [asId<"node">("n1"), asId<"node">("n2")];
 export const SHOP = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);

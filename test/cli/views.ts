@@ -1,7 +1,7 @@
 // Builds API views for rendering tests, with default values that a test can override.
 
-import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { ProgressView } from "#contract/cluster/system.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { asId } from "#core/base/ids.ts";
 

@@ -9,9 +9,9 @@ import { expect, onTestFinished, test } from "vitest";
 import { createClient } from "#client/client.ts";
 import { createFailoverTransport } from "#client/failover.ts";
 import { type ClientTarget, createTransport } from "#client/transport.ts";
-import { serve } from "#test/api/serving.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { RateLimitError } from "#ports/rate-limit.ts";
+import { serve } from "#test/api/serving.ts";
 
 type Reply = "ok" | "cut" | "silent" | "no_primary" | "refusal";
 type Member = { readonly target: ClientTarget; readonly requests: string[] };

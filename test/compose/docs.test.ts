@@ -3,9 +3,9 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { renderComposePage } from "../../scripts/compose-docs.ts";
 import { TOP_LEVEL_KEYS } from "#compose/keys/top-level.ts";
 import { X_DAVIT_KEYS } from "#compose/x-davit/service.ts";
+import { renderComposePage } from "../../scripts/compose-docs.ts";
 
 const page = readFileSync(join(import.meta.dirname, "../../docs/compose.md"), "utf8");
 

@@ -1,15 +1,15 @@
 // Loads Compose texts from an in-memory project directory. Used by all Compose tests.
 
-import type { FunctionProject } from "#compose/x-davit/function-files.ts";
 import { createHash } from "node:crypto";
 import { posix } from "node:path";
 import { type LoadResult, loadStack } from "#compose/load.ts";
 import type { FileContent, FolderContents } from "#compose/tree/disk.ts";
 import { renderProblem } from "#compose/tree/node.ts";
 import { MAX_FILE_BYTES } from "#compose/tree/parse.ts";
-import { createNextRunCalculator } from "#system/calendar.ts";
-import type { ServiceSpec } from "#core/model/services/service-spec.ts";
+import type { FunctionProject } from "#compose/x-davit/function-files.ts";
 import type { LocalPathsView } from "#contract/volumes/volumes.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
 
 export type Options = {
   readonly environment?: Record<string, string>;

@@ -4,8 +4,8 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import type { LoadResult } from "#compose/load.ts";
 import { KEYS } from "#compose/keys/table.ts";
+import type { LoadResult } from "#compose/load.ts";
 import type { ComposeNode } from "#compose/tree/node.ts";
 import { parseFile } from "#compose/tree/parse.ts";
 import { differenceOf } from "./golden.ts";

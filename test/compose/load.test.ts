@@ -2,13 +2,13 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { describe, expect, test } from "vitest";
 import { assert as check, property, string as anyString } from "fast-check";
+import { describe, expect, test } from "vitest";
 import { KEYS } from "#compose/keys/table.ts";
-import { parseBytes, parseDuration, splitWords } from "#compose/values/values.ts";
 import { interpolateText } from "#compose/tree/interpolate.ts";
 import { renderProblem } from "#compose/tree/node.ts";
 import { parseFile } from "#compose/tree/parse.ts";
+import { parseBytes, parseDuration, splitWords } from "#compose/values/values.ts";
 import { load, problems, services, web } from "./harness.ts";
 
 test("a Compose file with CR-only line endings loads normally", () => {

@@ -1,11 +1,11 @@
 // Tests how davit converts mounts whose source is on the machine that runs the command, not on the nodes.
 
 import { describe, expect, test } from "vitest";
-import { decodeFolder, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
+import { renderWarnings } from "#compose/diagnostics.ts";
 import type { Mount } from "#core/model/services/mounts.ts";
 import type { VolumeSpec } from "#core/model/services/service-spec.ts";
+import { decodeFolder, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
 import { load, type Options, problems, services, warnings, web } from "./harness.ts";
-import { renderWarnings } from "#compose/diagnostics.ts";
 
 function mounts(volumes: string, options: Options = {}): readonly Mount[] {
   return web(`volumes: ${volumes}`, options).template.container.mounts;

@@ -2,9 +2,9 @@
 // a message or in the stack specification.
 
 import { describe, expect, test } from "vitest";
-import { MAX_SECRET_BYTES } from "#contract/base/constants.ts";
 import { renderCompose } from "#compose/render.ts";
 import { detectDecrypter } from "#compose/resources/secrets.ts";
+import { MAX_SECRET_BYTES } from "#contract/base/constants.ts";
 import { load, type Options, problems } from "./harness.ts";
 
 const USES = "services: {web: {image: nginx, secrets: [db]}}\n";

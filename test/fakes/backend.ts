@@ -2,35 +2,34 @@
 // simulates time, the planner and the agents, and advances only when the test runs it. The test sets the responses of
 // nodes and hosts.
 
+import { randomBytes } from "node:crypto";
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { randomBytes } from "node:crypto";
 import { PassThrough, type Duplex } from "node:stream";
 import type { Backend, JoiningHost, TaskLogLine } from "#api/backend/backend.ts";
 import { encrypt, decrypt } from "#auth/encryption.ts";
 import { createSecretEncrypter } from "#auth/secret-values.ts";
-import { initializeState } from "#coordinator/control/assemble.ts";
+import type { JoinProgress, JoinRequest, NodeUpgradeRequest } from "#contract/nodes/nodes.ts";
 import type { BackendInput } from "#coordinator/backend-input.ts";
 import { createBackend } from "#coordinator/backend.ts";
-import { createBackupRunner } from "#coordinator/state-backups/backups.ts";
-import { createJitter } from "#coordinator/certificates/create-controller.ts";
 import type { CommitQueue } from "#coordinator/base/commit-queue.ts";
-import type { Replacement } from "#coordinator/nodes/join.ts";
-import { StorageController } from "#coordinator/monitoring/storage-controller.ts";
+import { createJitter } from "#coordinator/certificates/create-controller.ts";
+import { initializeState } from "#coordinator/control/assemble.ts";
 import { AuditLogController } from "#coordinator/monitoring/audit-log-controller.ts";
+import { StorageController } from "#coordinator/monitoring/storage-controller.ts";
+import type { Replacement } from "#coordinator/nodes/join.ts";
 import { NotificationController } from "#coordinator/notifications/notification-controller.ts";
-import { createStandbyOperations } from "#coordinator/pair/hosts/operations.ts";
-import { FakePair } from "./fake-pair.ts";
 import { createSender } from "#coordinator/notifications/sender.ts";
-import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { createStandbyOperations } from "#coordinator/pair/hosts/operations.ts";
+import { createBackupRunner } from "#coordinator/state-backups/backups.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { asId, type NodeId, type TaskId } from "#core/base/ids.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
 import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
 import type { AuditEntry, DavitEvent, CurrentListener } from "#core/model/records.ts";
-import type { JoinProgress, JoinRequest, NodeUpgradeRequest } from "#contract/nodes/nodes.ts";
-import type { InspectImageResponse } from "#core/protocol/image-calls.ts";
 import { applyChanges, type State, type World } from "#core/model/world.ts";
+import type { InspectImageResponse } from "#core/protocol/image-calls.ts";
 import type { TaskStreamRequest } from "#core/protocol/task-streams.ts";
 import { BlobStore } from "#images/blob-store.ts";
 import type { Clock } from "#ports/clock.ts";
@@ -40,15 +39,16 @@ import { createNextRunCalculator } from "#system/calendar.ts";
 import { createSystemClock } from "#system/clock.ts";
 import { createHasher } from "#system/hasher.ts";
 import { createSystemRandom } from "#system/random.ts";
-import { readExecRequest } from "#workers/agent/http/exec.ts";
 import { SimStore, StoreFile } from "#test/sim/fakes/sim-store.ts";
-import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
 import { Lifetime } from "#test/sim/kernel/scheduler.ts";
+import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
+import { readExecRequest } from "#workers/agent/http/exec.ts";
 import { commandContext } from "./command-context.ts";
 import { controllerContext } from "./controller-context.ts";
+import { FakePair } from "./fake-pair.ts";
 import { modelMeter, steadyReading } from "./model-usage.ts";
-import { WorldModel } from "./world-model.ts";
 import type { NodeLogs } from "./node-logs.ts";
+import { WorldModel } from "./world-model.ts";
 
 const BOOT_ID = "boot";
 

@@ -1,8 +1,8 @@
 // Creates the CommandContext that tests pass to commands along with the state.
 
 import { randomBytes } from "node:crypto";
-import type { CommandContext } from "#core/commands/base/command.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom } from "#core/base/ids.ts";
+import type { CommandContext } from "#core/commands/base/command.ts";
 import { createNextRunCalculator } from "#system/calendar.ts";
 import { createHasher } from "#system/hasher.ts";
 

@@ -1,8 +1,9 @@
 // Implements an in-memory container engine whose containers exit or hang as the test directs. It emits events, records
 // all calls, and rejects duplicate names, duplicate ports and missing images like a real engine.
 
-import type { ResourceSpec } from "#core/model/services/service-spec.ts";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
+import type { ResourceSpec } from "#core/model/services/service-spec.ts";
+import type { Clock } from "#ports/clock.ts";
 import {
   type ContainerEngine,
   type ContainerRequest,
@@ -21,7 +22,6 @@ import {
   type RegistryLogin,
   type VolumeDriver,
 } from "#ports/container-engine.ts";
-import type { Clock } from "#ports/clock.ts";
 
 export type FakeContainer = EngineContainer & {
   readonly request?: ContainerRequest;

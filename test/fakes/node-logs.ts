@@ -10,13 +10,13 @@ import { PassThrough } from "node:stream";
 import { onTestFinished } from "vitest";
 import type { LogRetention } from "#core/model/nodes/log-retention.ts";
 import type { AttemptLog, ListLogsRequest, ReadLogsMessage, ReadLogsRequest } from "#core/protocol/log-calls.ts";
+import { NODE } from "#test/agent/agent-world.ts";
 import type { AgentCore } from "#workers/agent/control/agent-core.ts";
 import { DockerEngine } from "#workers/agent/engine/docker-engine.ts";
 import { listLogs, sendSearchResults } from "#workers/agent/http/log-search.ts";
 import { LogArchive } from "#workers/agent/logs/log-archive.ts";
 import type { ObservedContainer } from "#workers/agent/plan/types.ts";
 import { EngineView } from "#workers/agent/tasks/engine-view.ts";
-import { NODE } from "#test/agent/agent-world.ts";
 import { FakeClock } from "./fake-clock.ts";
 import { silentLog } from "./silent-log.ts";
 

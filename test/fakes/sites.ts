@@ -1,8 +1,8 @@
 // Builds a modelled cluster with edge nodes, and templates that ask for them.
 
 import { expect } from "vitest";
-import type { TaskTemplate } from "#core/model/services/service-spec.ts";
 import { parseConstraint } from "#core/facts/nodes/constraint.ts";
+import type { TaskTemplate } from "#core/model/services/service-spec.ts";
 import { template, WorldModel } from "./world-model.ts";
 
 /** Adds n1 in the main site, shop1 and shop2 in the site shop, and lab1 in the site lab. */

@@ -2,12 +2,12 @@
 // their assignments one step at a time. All decisions come from the real planner.
 
 import { expect } from "vitest";
-import { FIRST_PROTOCOL } from "#core/model/features.ts";
 import { asId, type IdSource, idSourceFrom, type NodeId, type TaskId } from "#core/base/ids.ts";
-import type { Availability, EdgeSettings, Node, NodeStatus, Service, Task, TaskStatus } from "#core/model/records.ts";
 import { leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { edgeLostAfterMs } from "#core/lease/leases.ts";
+import { FIRST_PROTOCOL } from "#core/model/features.ts";
 import { LEASE_MS } from "#core/model/nodes/lease.ts";
+import type { Availability, EdgeSettings, Node, NodeStatus, Service, Task, TaskStatus } from "#core/model/records.ts";
 import type { JobSpec } from "#core/model/services/job.ts";
 import {
   type Dependency,
@@ -28,9 +28,9 @@ import {
   versionKey,
   type World,
 } from "#core/model/world.ts";
+import { describeStep } from "#core/plan/describe-step.ts";
 import { plan } from "#core/plan/plan.ts";
 import { stepToChanges, type Step } from "#core/plan/tasks/step.ts";
-import { describeStep } from "#core/plan/describe-step.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { createNextRunCalculator } from "#system/calendar.ts";
 import { advanceTask } from "./model-agents.ts";

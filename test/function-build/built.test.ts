@@ -5,14 +5,14 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { runBuildScript } from "#cli/commands/functions/build-script.ts";
-import { parseCommand } from "#function-build/start-command.ts";
-import { prepareFunction } from "#function-build/prepare.ts";
 import { loadFunction } from "#cli/commands/functions/load.ts";
 import { FILE_VARIABLES, WORKING_DIRECTORY } from "#core/model/functions/function-files.ts";
 import { findUnsupportedFeature } from "#core/protocol/agent-features.ts";
-import { OtherVersions } from "#workers/function/other-versions.ts";
+import { prepareFunction } from "#function-build/prepare.ts";
+import { parseCommand } from "#function-build/start-command.ts";
 import { Harness } from "#test/cli/harness.ts";
 import { type Files, load, start, stopFunctionsAfterEach, writeProject } from "#test/function/running.ts";
+import { OtherVersions } from "#workers/function/other-versions.ts";
 
 stopFunctionsAfterEach();
 

@@ -4,12 +4,12 @@ import { mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterEach } from "vitest";
-import type { BundleResult } from "#function-build/bundle.ts";
 import { codeOf, LocalFiles } from "#cli/commands/functions/files-dev.ts";
 import type { FunctionFlags } from "#cli/commands/functions/flags.ts";
 import { loadFunction } from "#cli/commands/functions/load.ts";
 import { renderError } from "#cli/render/error.ts";
 import { RUNTIME_SUBCOMMAND, RUNTIME_VARIABLES } from "#core/model/functions/function.ts";
+import type { BundleResult } from "#function-build/bundle.ts";
 import { Harness } from "#test/cli/harness.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");

@@ -20,8 +20,8 @@ import {
   type VolumeSpec,
 } from "#core/model/services/service-spec.ts";
 import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
-import { defined, labels, list, ms, optional, path, runtime, text, integer, word } from "./arbitrary-values.ts";
 import type { ExportOptions } from "#kubernetes/base/manifest.ts";
+import { defined, labels, list, ms, optional, path, runtime, text, integer, word } from "./arbitrary-values.ts";
 
 const STACK = "odd_stack";
 const VOLUMES = ["odd_stack_data", "odd_stack_DATA", "odd_stack_my.data", "odd_stack_my-data", "shared", "1st"];

@@ -5,8 +5,8 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
-import { Harness } from "#test/cli/harness.ts";
 import type { ExportResult } from "#kubernetes/base/manifest.ts";
+import { Harness } from "#test/cli/harness.ts";
 import { ruleFaults } from "./rules.ts";
 import { schemaFaults } from "./schemas.ts";
 

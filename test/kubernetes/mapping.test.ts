@@ -4,8 +4,8 @@
 import { describe, expect, test } from "vitest";
 import type { JobSpec } from "#core/model/services/job.ts";
 import type { PlacementSpec, ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
-import { exportStack } from "#kubernetes/export.ts";
 import type { ExportOptions, Manifest } from "#kubernetes/base/manifest.ts";
+import { exportStack } from "#kubernetes/export.ts";
 import { networkOf, serviceOf, type ServiceChanges, stackOf, withPerReplicaVolumes } from "#test/fakes/stacks.ts";
 import { OPTIONS } from "./full-stack.ts";
 import { ruleFaults } from "./rules.ts";

@@ -1,9 +1,9 @@
 // Checks that the manual stays short and describes the present. Each rule is also tested with a planted violation.
 
 import { expect, test } from "vitest";
-import packageJson from "../../package.json" with { type: "json" };
 import { isDocument } from "#test/tidy/doc-paths.ts";
 import { sources } from "#test/tidy/sources.ts";
+import packageJson from "../../package.json" with { type: "json" };
 import { corePages, excessWords, longLines, MAX_CORE_WORDS, namedReleases } from "./brevity.ts";
 
 const pages = sources((path) => path === "CHANGELOG.md" || (isDocument(path) && !path.startsWith("test/")));

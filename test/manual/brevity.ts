@@ -1,7 +1,7 @@
 // Holds the rules that keep the manual short: the width of prose, the size of the core pages, and no history.
 
-import { MAX_COLUMNS } from "../../scripts/wrap-words.ts";
 import type { Source } from "#test/tidy/sources.ts";
+import { MAX_COLUMNS } from "../../scripts/wrap-words.ts";
 import { readLines } from "./markdown.ts";
 
 /** An owner reads no more than this to set up, deploy, update, back up and recover. */

@@ -4,10 +4,10 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { ROOT } from "#test/tidy/sources.ts";
 import { BENCHMARKS } from "../../bench/benchmarks.ts";
 import { renderPage, SECTIONS } from "../../bench/page.ts";
 import { readResults } from "../../bench/results.ts";
-import { ROOT } from "#test/tidy/sources.ts";
 
 const PATH = join(ROOT, "docs/performance.md");
 const page = readFileSync(PATH, "utf8");

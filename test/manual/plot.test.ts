@@ -3,8 +3,8 @@
 
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { readResults } from "../../bench/results.ts";
 import { ROOT } from "#test/tidy/sources.ts";
+import { readResults } from "../../bench/results.ts";
 
 type Seconds = { readonly median: number; readonly min: number; readonly max: number };
 type Row = { readonly operation: string; readonly davit: Seconds; readonly swarm: Seconds };

@@ -3,20 +3,20 @@
 // FOLDER. Run it as root, once per release: `bun test/released/record.ts BINARY FOLDER`. FOLDER/project must already
 // hold the previous release's Compose project, extended with the new features.
 
+import { Database } from "bun:sqlite";
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
-import { Database } from "bun:sqlite";
 import type { RolloutView } from "#contract/services/rollouts.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { MEMBER_FILE } from "#core/pair/pair-record.ts";
 import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
-import { acmeServerOf, startAcmeServer } from "#test/lab/harness/servers/acme-server.ts";
 import { cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "#test/lab/harness/cluster.ts";
 import { testLab } from "#test/lab/harness/lab.ts";
 import { InstalledCoordinator } from "#test/lab/harness/pair-cluster.ts";
 import { runOrThrow } from "#test/lab/harness/run-command.ts";
+import { acmeServerOf, startAcmeServer } from "#test/lab/harness/servers/acme-server.ts";
 import { SECRETS, writeBlobs } from "./recorded-files.ts";
 
 const FILES = ["davit.db", "secret.key", MEMBER_FILE] as const;

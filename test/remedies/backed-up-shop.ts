@@ -3,11 +3,11 @@
 
 import { expect, onTestFinished } from "vitest";
 import type { VolumeBackupView } from "#contract/volumes/backups.ts";
-import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
 import type { ResticClient } from "#coordinator/volumes/clients/restic-client.ts";
+import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
 import { VolumeBackupController } from "#coordinator/volumes/volume-backup-controller.ts";
-import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import type { BackupSpec } from "#core/model/services/service-spec.ts";
 import type { Snapshot, VolumeBackup } from "#core/model/volumes/volume-backup.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";

@@ -2,10 +2,10 @@
 
 import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
+import { allLists, pinFrom } from "#test/fakes/pins.ts";
 import { BackedUpShop } from "./backed-up-shop.ts";
 import { onlyCommandIn } from "./commands.ts";
 import { problemOf } from "./owner.ts";
-import { allLists, pinFrom } from "#test/fakes/pins.ts";
 
 const HOUR_MS = 3_600_000;
 const BACK_UP = "volume backup shop_data --detach";

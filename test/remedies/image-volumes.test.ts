@@ -2,11 +2,11 @@
 
 import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { imageVolumePinsOf } from "#core/facts/volumes/image-volumes.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { paste, problemsOf } from "./owner.ts";
 import { folderWith, serveServices } from "./shop.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { imageVolumePinsOf } from "#core/facts/volumes/image-volumes.ts";
 
 const N1 = asId<"node">("n1");
 

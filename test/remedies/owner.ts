@@ -2,8 +2,8 @@
 // the API and the planner are real. The cluster's time passes only while a command waits, and after it has ended.
 
 import { expect } from "vitest";
-import type { ClusterFlags } from "#cli/connection/choose-cluster.ts";
 import type { CliContext } from "#cli/base/context.ts";
+import type { ClusterFlags } from "#cli/connection/choose-cluster.ts";
 import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
 import type { Serving } from "#test/api/serving.ts";
 import { Harness, type HarnessOptions } from "#test/cli/harness.ts";

@@ -3,16 +3,16 @@
 
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { removeNode } from "#core/commands/nodes/nodes.ts";
 import { asId } from "#core/base/ids.ts";
+import { removeNode } from "#core/commands/nodes/nodes.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { separatedServices } from "#core/place/rebalance.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
+import { allLists, pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";
 import { expectRemedyEnds, paste, problemOf, problemsOf } from "./owner.ts";
 import { folderWith, serveServices } from "./shop.ts";
-import { allLists, pinFrom } from "#test/fakes/pins.ts";
 
 const N1 = asId<"node">("n1");
 const DB = { image: "db:v1", volumes: ["/srv/db:/data"] };

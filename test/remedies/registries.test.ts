@@ -1,10 +1,10 @@
 // Tests how a registry login is checked when it is given and later, and runs the remedy for one that has expired.
 
 import { expect, onTestFinished, test } from "vitest";
-import { checkLogin, LoginCheckController } from "#coordinator/images/login-check-controller.ts";
-import { recordLoginCheck } from "#core/commands/access/registries.ts";
-import { DavitError } from "#core/base/errors.ts";
 import { createClient } from "#client/client.ts";
+import { checkLogin, LoginCheckController } from "#coordinator/images/login-check-controller.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { recordLoginCheck } from "#core/commands/access/registries.ts";
 import { serve } from "#test/api/serving.ts";
 import { Harness } from "#test/cli/harness.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";

@@ -4,17 +4,17 @@
 import { expect, onTestFinished, test } from "vitest";
 import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
 import { VolumeDeletionController } from "#coordinator/volumes/volume-deletion-controller.ts";
+import { asId } from "#core/base/ids.ts";
 import { addNode } from "#core/commands/nodes/add-node.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { asId } from "#core/base/ids.ts";
 import type { Volume } from "#core/model/records.ts";
 import { deploy, serve, type Serving } from "#test/api/serving.ts";
 import { N1, N2 } from "#test/cli/served-shop.ts";
 import { HistoryCluster } from "#test/coordinator/volumes/history-cluster.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { commandsIn } from "./commands.ts";
 import { expectRemedyEnds, paste, type PasteOptions, pasteRemedy, problemOf, problemsOf } from "./owner.ts";
-import { pinFrom } from "#test/fakes/pins.ts";
 
 const COPY = { everyMs: 60_000 };
 /** Long enough for the nodes to report their volumes, and for the second copy to be renewed. */

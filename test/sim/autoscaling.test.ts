@@ -4,9 +4,9 @@
 import { expect, test } from "vitest";
 import { AutoscaleController } from "#coordinator/scheduler/autoscale-controller.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import type { UsageReading } from "#core/model/nodes/usage-counters.ts";
 import type { Node, Service } from "#core/model/records.ts";
 import type { AutoscaleSpec, ServiceSpec } from "#core/model/services/service-spec.ts";
-import type { UsageReading } from "#core/model/nodes/usage-counters.ts";
 import { type ServiceChanges, serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { template, UPDATE } from "#test/fakes/world-model.ts";
 import { Cluster, type ClusterOptions } from "./world/cluster.ts";

@@ -1,25 +1,25 @@
 // Tests that the volume of a `./file` follows its services to other nodes until a task writes to it.
 
 import { expect, test } from "vitest";
+import { mayFitSoon } from "#api/views/diagnosis/unplaced-tasks.ts";
 import type { NodePatch } from "#contract/nodes/nodes.ts";
 import { updateNode } from "#core/commands/nodes/nodes.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { oldDataNodesOf, writesInOldCopiesOf } from "#core/facts/volumes/volume-replicas.ts";
-import { encodeFolder } from "#core/model/volumes/folder-contents.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
+import { encodeFolder } from "#core/model/volumes/folder-contents.ts";
 import { volumeByName } from "#core/model/world.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { reportLoggedBugs } from "./checks/logged-bugs.ts";
 import { ViolationRecorder } from "./checks/violation.ts";
+import { simHasher } from "./fakes/trust.ts";
+import { SeededRandom } from "./kernel/seeded-random.ts";
 import { DataChecks } from "./volumes/data-checks.ts";
 import { addVolumeControllers } from "./volumes/run-seed.ts";
 import { UNWRITTEN_SUFFIX, VolumeModel } from "./volumes/volume-model.ts";
 import { Cluster } from "./world/cluster.ts";
 import type { Host } from "./world/host.ts";
-import { reportLoggedBugs } from "./checks/logged-bugs.ts";
-import { simHasher } from "./fakes/trust.ts";
-import { SeededRandom } from "./kernel/seeded-random.ts";
-import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
-import { mayFitSoon } from "#api/views/diagnosis/unplaced-tasks.ts";
 
 const VOLUME = `shop${UNWRITTEN_SUFFIX}`;
 const FILES = encodeFolder([{ kind: "file", path: "site.conf", mode: 0o644, data: btoa("listen 80") }]);

@@ -4,8 +4,8 @@
 import { describe, expect, test } from "vitest";
 import { taskView } from "#api/views/base/task-views.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { updateNode } from "#core/commands/nodes/nodes.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { type ServiceChanges, serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { template } from "#test/fakes/world-model.ts";

@@ -3,8 +3,8 @@
 
 import { expect, test } from "vitest";
 import type { Command } from "#core/commands/base/command.ts";
-import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { updateService } from "#core/commands/services/services.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { Cluster } from "./world/cluster.ts";

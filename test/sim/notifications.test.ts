@@ -2,11 +2,11 @@
 // problems come from the same views as those of `davit status`.
 
 import { expect, test } from "vitest";
-import type { ViewDependencies } from "#api/server/dependencies.ts";
 import { clusterViews } from "#api/handlers/monitoring/status.ts";
+import type { ViewDependencies } from "#api/server/dependencies.ts";
 import { NotificationController } from "#coordinator/notifications/notification-controller.ts";
-import { updateNode } from "#core/commands/nodes/nodes.ts";
 import { addNotificationChannel } from "#core/commands/cluster/notification-channels.ts";
+import { updateNode } from "#core/commands/nodes/nodes.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import type { Message } from "#core/notifications/message.ts";
 import { findProblems } from "#core/problems/find-problems.ts";

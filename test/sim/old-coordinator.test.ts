@@ -3,8 +3,8 @@
 
 import { expect, test } from "vitest";
 import { COORDINATOR_STATE_FILES } from "#coordinator/sessions/coordinator-votes.ts";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { confirmDead } from "#core/commands/nodes/nodes.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Cluster } from "./world/cluster.ts";
 import type { CoordinatorMachine } from "./world/coordinator-machine.ts";

@@ -1,9 +1,9 @@
 // Tests when a task with local data starts after its host has booted without a coordinator.
 
 import { expect, test } from "vitest";
+import { restoreVolume } from "#core/commands/backups/volume-backups.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
-import { restoreVolume } from "#core/commands/backups/volume-backups.ts";
 import type { VolumeSpec } from "#core/model/services/service-spec.ts";
 import type { State, World } from "#core/model/world.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -2,11 +2,11 @@
 // then reach a steady state without faults. All invariant checks observe the run.
 
 import { AtMostOneChecks } from "./checks/at-most-one.ts";
+import { DeadlineCheck } from "./checks/deadline-check.ts";
 import { EngineChecks, FOREIGN_CONTAINER } from "./checks/engine-checks.ts";
 import { HistoryChecks } from "./checks/history-checks.ts";
 import { JobChecks, overdueJobs } from "./checks/job-checks.ts";
 import { LeaseChecks } from "./checks/lease-checks.ts";
-import { DeadlineCheck } from "./checks/deadline-check.ts";
 import { reportLoggedBugs } from "./checks/logged-bugs.ts";
 import { LOST_NODE_RULE, ENGINE_DOWN_RULE } from "./checks/loss-checks.ts";
 import { MoveChecks } from "./checks/move-checks.ts";
@@ -16,16 +16,16 @@ import { PlanChecks } from "./checks/plan-checks.ts";
 import { missedPlanSteps, unmetConditions } from "./checks/steady-state-checks.ts";
 import { ViolationRecorder, type Violation } from "./checks/violation.ts";
 import { NEEDLESS_WAIT_RULE } from "./checks/wait-checks.ts";
+import type { SeededRandom } from "./kernel/seeded-random.ts";
 import { FAILOVER_RULE, SiteChecks } from "./sites/site-checks.ts";
 import { SITE_FAULTS } from "./sites/site-workload.ts";
+import type { ActionName } from "./volumes/data-operator.ts";
 import { runVolumeSeed } from "./volumes/run-seed.ts";
 import { type Fault, FaultInjector, FAULTS, type CoverageMatrix } from "./workload/faults.ts";
 import { type CommandName, Operator } from "./workload/operator.ts";
 import { PAIR_FAULTS } from "./workload/pair-faults.ts";
-import { UntrustedClients } from "./workload/untrusted-clients.ts";
 import { ServiceGenerator, type ServiceTrait } from "./workload/services.ts";
-import type { SeededRandom } from "./kernel/seeded-random.ts";
-import type { ActionName } from "./volumes/data-operator.ts";
+import { UntrustedClients } from "./workload/untrusted-clients.ts";
 import { Cluster } from "./world/cluster.ts";
 
 const FAULT_PHASE_MS = 240_000;

@@ -2,11 +2,11 @@
 // seeds still run.
 
 import { CHECKS, EXEMPTIONS, type SimulationKind } from "./checks/check-names.ts";
+import { type AtMostOneStats, runSeed, type RunOptions, type RunResult } from "./run-seed.ts";
+import { SITE_FAULTS } from "./sites/site-workload.ts";
 import { FAULTS, type CoverageMatrix } from "./workload/faults.ts";
 import { PAIR_FAULTS } from "./workload/pair-faults.ts";
-import { SITE_FAULTS } from "./sites/site-workload.ts";
 import { PHASES } from "./workload/phases.ts";
-import { type AtMostOneStats, runSeed, type RunOptions, type RunResult } from "./run-seed.ts";
 
 /** Lines of the journal that are shown with a violation. */
 const SHOWN_LINES = 30;

@@ -4,9 +4,9 @@
 import { spawn } from "node:child_process";
 import { type AddressInfo, connect as connectLocal, createServer, type Socket } from "node:net";
 import { type Connection as ServerConnection, Server, type ServerConnectionListener, utils } from "ssh2";
-import { publicKeyLine } from "./public-key.ts";
 import { createKeyPair, type SshKeyPair } from "#ssh/base/key-pair.ts";
 import type { Credentials, SshTarget } from "#ssh/base/target.ts";
+import { publicKeyLine } from "./public-key.ts";
 
 export function makeKey(): SshKeyPair {
   return createKeyPair("");

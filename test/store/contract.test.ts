@@ -7,8 +7,8 @@ import { afterAll } from "vitest";
 import { openStore } from "#store/open.ts";
 import { SimMemberStore } from "#test/sim/fakes/sim-member-store.ts";
 import { SimStore, StoreFile } from "#test/sim/fakes/sim-store.ts";
-import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
 import { Lifetime, Scheduler } from "#test/sim/kernel/scheduler.ts";
+import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
 import { describeStore } from "./contract.ts";
 import { describeMemberStore } from "./member-contract.ts";
 

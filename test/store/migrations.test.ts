@@ -6,8 +6,8 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { type Migration, MIGRATIONS } from "#store/migrations.ts";
 import { downgradeStore } from "#store/open.ts";
-import { savePreMigrationDatabase } from "#workers/store/pre-migration.ts";
 import { migrate, migrateBack } from "#workers/store/migrate.ts";
+import { savePreMigrationDatabase } from "#workers/store/pre-migration.ts";
 import { commitOf, put } from "./contract.ts";
 import { newDir, open, VERSIONS } from "./scratch-store.ts";
 

@@ -2,9 +2,9 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import { holdersOf, nodesWith } from "#core/facts/volumes/copies.ts";
 import { nextLineage } from "#core/model/volumes/data-history.ts";
-import { asId } from "#core/base/ids.ts";
 import type { VolumePin } from "#core/model/volumes/volume-pin.ts";
 import { discard, renameNode } from "#core/volumes/discard.ts";
 import { type Cause, makeCurrent } from "#core/volumes/make-current.ts";

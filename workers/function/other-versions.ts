@@ -2,9 +2,9 @@
 // mounted. Those of the next one are with the new tasks during an update, so the function's other tasks are asked.
 
 import { dirname, join } from "node:path";
+import { contains, parseCidr } from "#core/base/ip-address.ts";
 import { FILE_VARIABLES, type HashedAssets, PREVIOUS_FILES_FOLDER } from "#core/model/functions/function-files.ts";
 import { FUNCTION_PORT, RUNTIME_VARIABLES } from "#core/model/functions/function.ts";
-import { contains, parseCidr } from "#core/base/ip-address.ts";
 import { findImmutable, findLasting, isLastingAsset, mayBeHashed, mayBeHashedCode } from "./hashed-names.ts";
 import { decodePath, listFiles, StaticFiles } from "./static-files.ts";
 import type { Variables } from "./static-folder.ts";

@@ -4,24 +4,24 @@
 
 import { join } from "node:path";
 import { DavitError } from "#core/base/errors.ts";
+import { mergeDeniedRequests, type DeniedRequest } from "#core/facts/access/denied-requests.ts";
 import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
 import type { AuditDraft, AuditEntry, Change, DavitEvent, RecordKind, RecordKinds } from "#core/model/records.ts";
-import { mergeDeniedRequests, type DeniedRequest } from "#core/facts/access/denied-requests.ts";
 import { RECORD_KINDS } from "#core/model/world.ts";
 import type { Commit, CommitResult, Precondition } from "#ports/store.ts";
 import type { DatabaseSnapshot } from "#store/messages.ts";
 import { MIGRATIONS } from "#store/migrations.ts";
-import { savePreMigrationDatabase, addEpochToPreMigrationDatabases } from "./pre-migration.ts";
+import { Connection } from "./connection.ts";
 import { adoptEpochs, readEpochHistory } from "./epochs.ts";
 import { lockFile } from "./file-lock.ts";
-import { parseRecord } from "./stored-names.ts";
-import { clearInUseMark, markInUse, withoutInUseMark } from "./wal-mark.ts";
-import { Connection } from "./connection.ts";
 import { checkAppliedMigrations, migrate } from "./migrate.ts";
 import { type Pragmas, pragmasOf } from "./open-database.ts";
+import { savePreMigrationDatabase, addEpochToPreMigrationDatabases } from "./pre-migration.ts";
 import { Replica } from "./replica.ts";
 import { storageError } from "./storage-error.ts";
+import { parseRecord } from "./stored-names.ts";
 import { upsertSql, upsertValues, TABLES } from "./tables.ts";
+import { clearInUseMark, markInUse, withoutInUseMark } from "./wal-mark.ts";
 
 /**
  * How many events and how many audited changes are kept. That is weeks of history for a small cluster, and a few

@@ -1,10 +1,10 @@
 // Lists the fields whose names in the database differ from their names in the code, as `nameInCode: "storedName"`. The
 // stored names never change, because earlier releases must still be able to read the database. Pure.
 
-import type { RecordKind, RecordKinds } from "#core/model/records.ts";
 import { createNameTranslator, type NameTranslator, type SerializedNames } from "#core/base/serialized-names.ts";
-import { parsePin, serializePin, type StoredPin } from "./stored-pins.ts";
+import type { RecordKind, RecordKinds } from "#core/model/records.ts";
 import type { VolumePin } from "#core/model/volumes/volume-pin.ts";
+import { parsePin, serializePin, type StoredPin } from "./stored-pins.ts";
 
 const STORED_NAMES: { readonly [Kind in RecordKind]?: SerializedNames<RecordKinds[Kind]> } = {
   cluster: {

@@ -1,12 +1,12 @@
 // Translates between a volume's list of copies and its stored form, which has a list of nodes for each property. That
 // form stays, because earlier releases must still be able to read the database. Pure.
 
-import { copiesWith, createdNodesOf, isDataMissing, nodesWith, tiedNodesOf } from "#core/facts/volumes/copies.ts";
-import type { Lineage } from "#core/model/volumes/data-history.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { withSetFields } from "#core/base/set-fields.ts";
-import type { CurrentCopy, InactiveCopy, VolumePin } from "#core/model/volumes/volume-pin.ts";
+import { copiesWith, createdNodesOf, isDataMissing, nodesWith, tiedNodesOf } from "#core/facts/volumes/copies.ts";
+import type { Lineage } from "#core/model/volumes/data-history.ts";
 import type { CopyContent } from "#core/model/volumes/sent-files.ts";
+import type { CurrentCopy, InactiveCopy, VolumePin } from "#core/model/volumes/volume-pin.ts";
 
 type NodeIds = readonly NodeId[];
 

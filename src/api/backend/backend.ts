@@ -1,10 +1,10 @@
 // Defines the interface through which the HTTP API uses the coordinator: read the cluster state, commit commands, read
 // events and the audit log, and call nodes. src/coordinator/backend.ts implements it.
 
-import type { PortSpec } from "#core/model/services/service-spec.ts";
 import type { Duplex } from "node:stream";
-import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
 import type { DashboardView } from "#contract/access/dashboard.ts";
+import type { RecoveryView } from "#contract/cluster/system.ts";
+import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
 import type {
   InvitationRequest,
   InvitationView,
@@ -12,14 +12,14 @@ import type {
   JoinRequest,
   NodeUpgradeRequest,
 } from "#contract/nodes/nodes.ts";
-import type { RecoveryView } from "#contract/cluster/system.ts";
-import type { CoordinatorPause } from "#core/lease/acceptance.ts";
-import type { ValidatedCertificate } from "#core/commands/network/certificates.ts";
-import type { Command } from "#core/commands/base/command.ts";
-import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
-import type { PackedBackup } from "#core/model/cluster/backup.ts";
 import type { ConnectionFailure } from "#core/base/errors.ts";
 import type { NodeId, TaskId, TokenId } from "#core/base/ids.ts";
+import type { Command } from "#core/commands/base/command.ts";
+import type { ValidatedCertificate } from "#core/commands/network/certificates.ts";
+import type { CoordinatorPause } from "#core/lease/acceptance.ts";
+import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
+import type { SecretValue } from "#core/model/access/secret.ts";
+import type { PackedBackup } from "#core/model/cluster/backup.ts";
 import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
 import type {
   AuditDraft,
@@ -30,13 +30,11 @@ import type {
   Volume,
   CurrentListener,
 } from "#core/model/records.ts";
-import type { SecretValue } from "#core/model/access/secret.ts";
+import type { PortSpec } from "#core/model/services/service-spec.ts";
 import type { BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
-import type { DeletePreviousOptions, ImportedArchive } from "#core/protocol/volume-transfer-calls.ts";
 import type { VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { World } from "#core/model/world.ts";
 import type { StorageStatus } from "#core/problems/coordinator.ts";
-import type { TaskStreamRequest } from "#core/protocol/task-streams.ts";
 import type {
   CheckLoginRequest,
   LoginCheck,
@@ -44,12 +42,14 @@ import type {
   InspectImageResponse,
   ResolveImageResponse,
 } from "#core/protocol/image-calls.ts";
+import type { ListLogsRequest, ListLogsResponse, ReadLogsMessage, ReadLogsRequest } from "#core/protocol/log-calls.ts";
+import type { TaskStreamRequest } from "#core/protocol/task-streams.ts";
+import type { DeletePreviousOptions, ImportedArchive } from "#core/protocol/volume-transfer-calls.ts";
+import type { ListedFile } from "#core/volumes/folder-changes.ts";
+import type { BlobStore } from "#images/blob-store.ts";
 import type { NotificationBackend } from "./notification-backend.ts";
 import type { StandbyBackend } from "./standby-backend.ts";
 import type { UsageBackend } from "./usage-backend.ts";
-import type { BlobStore } from "#images/blob-store.ts";
-import type { ListLogsRequest, ListLogsResponse, ReadLogsMessage, ReadLogsRequest } from "#core/protocol/log-calls.ts";
-import type { ListedFile } from "#core/volumes/folder-changes.ts";
 
 export type MutationResult<Result> = {
   readonly result: Result;

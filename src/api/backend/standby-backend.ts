@@ -1,10 +1,10 @@
 // Defines what the API needs from the coordinator to show and change its standby: a second coordinator that takes over
 // if the first (the primary) fails. The witness is a third node that decides which of the two is the primary.
 
-import type { JoinProgress } from "#contract/nodes/nodes.ts";
 import type { MemberView, StandbyView } from "#contract/cluster/standby.ts";
-import type { ImageBlob } from "#core/model/services/image.ts";
+import type { JoinProgress } from "#contract/nodes/nodes.ts";
 import type { Node } from "#core/model/records.ts";
+import type { ImageBlob } from "#core/model/services/image.ts";
 
 export interface StandbyBackend {
   exists(): boolean;

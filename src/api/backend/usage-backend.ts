@@ -2,8 +2,8 @@
 // does not respond.
 
 import type { UsageHistoryView, UsageView } from "#contract/monitoring/usage.ts";
-import type { Node } from "#core/model/records.ts";
 import type { UsageReading } from "#core/model/nodes/usage-counters.ts";
+import type { Node } from "#core/model/records.ts";
 import type { ErrorsByRoute } from "#core/usage/route-errors.ts";
 
 /** The usage counters of a node, or a string that explains why they are missing. */

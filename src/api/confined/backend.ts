@@ -4,8 +4,12 @@
 
 import type { Duplex } from "node:stream";
 import type { DeployStepView } from "#contract/services/stacks.ts";
-import { truncateAuditEntry, type Command } from "#core/commands/base/command.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { TaskId } from "#core/base/ids.ts";
+import { LimitedQueue } from "#core/base/limited-queue.ts";
+import { QueuesByKey } from "#core/base/queues-by-key.ts";
 import { withinLimits } from "#core/commands/access/limits.ts";
+import { truncateAuditEntry, type Command } from "#core/commands/base/command.ts";
 import {
   checkBackupAccess,
   checkTaskAccess,
@@ -23,10 +27,6 @@ import {
 } from "#core/confinement/hidden-texts.ts";
 import { visibleState } from "#core/confinement/visible-state.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { DavitError } from "#core/base/errors.ts";
-import type { TaskId } from "#core/base/ids.ts";
-import { LimitedQueue } from "#core/base/limited-queue.ts";
-import { QueuesByKey } from "#core/base/queues-by-key.ts";
 import type { Cluster, DavitEvent, Volume } from "#core/model/records.ts";
 import { matchesStack } from "#core/model/services/stack-name.ts";
 import type { State } from "#core/model/world.ts";

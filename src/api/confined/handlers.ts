@@ -6,12 +6,12 @@ import type { Contract } from "#contract/api.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
 import { addressFilter, filteredError, textFilter } from "#core/confinement/hidden-texts.ts";
 import { missingImageGrants } from "#core/grants/missing-grants.ts";
+import { grantViews } from "../handlers/access/grants.ts";
+import { imageHandlers } from "../handlers/images/images.ts";
 import type { Handlers } from "../server/bind.ts";
 import type { Actor } from "../server/context.ts";
 import type { ApiDependencies } from "../server/dependencies.ts";
 import { explainView } from "../views/services/explain.ts";
-import { grantViews } from "../handlers/access/grants.ts";
-import { imageHandlers } from "../handlers/images/images.ts";
 import { confinedBackend, createSearchQueues } from "./backend.ts";
 
 type AllHandlers = Handlers<Contract>;

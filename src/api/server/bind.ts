@@ -3,19 +3,19 @@
 
 import type { OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Next } from "hono";
+import { confinementOfScopes, isAllowed, mayDeployAnyStack, roleOfScopes, stackOfScopes } from "#auth/roles.ts";
 import type { Access, AnyEndpoint, ParamsOf } from "#contract/base/endpoint.ts";
 import type { Infer } from "#contract/base/infer.ts";
-import { confinementOfScopes, isAllowed, mayDeployAnyStack, roleOfScopes, stackOfScopes } from "#auth/roles.ts";
-import { truncateAuditEntry, type Command, withAudit } from "#core/commands/base/command.ts";
-import type { IfMatch } from "#core/commands/base/change-set.ts";
 import { DavitError } from "#core/base/errors.ts";
+import type { IfMatch } from "#core/commands/base/change-set.ts";
+import { truncateAuditEntry, type Command, withAudit } from "#core/commands/base/command.ts";
 import { otherStackError } from "#core/model/services/stack-name.ts";
 import type { MutationResult } from "../backend/backend.ts";
 import { confinedRefusalOf, type Refusal } from "./confined-endpoints.ts";
 import type { Actor, ApiContext, ApiEnv } from "./context.ts";
-import { openapiRoute } from "./openapi.ts";
-import { problemResponse } from "./errors.ts";
 import type { ApiDependencies } from "./dependencies.ts";
+import { problemResponse } from "./errors.ts";
+import { openapiRoute } from "./openapi.ts";
 import type { ReceivedBody } from "./request-body.ts";
 import type { ViewCache } from "./view-cache.ts";
 

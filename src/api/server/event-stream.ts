@@ -3,8 +3,8 @@
 
 import type { DavitError } from "#core/base/errors.ts";
 import type { Actor } from "./context.ts";
-import { asDavitError, problemOf } from "./errors.ts";
 import type { ApiDependencies } from "./dependencies.ts";
+import { asDavitError, problemOf } from "./errors.ts";
 
 /** Buffer limit of one stream: a few thousand events. A client that falls further behind is disconnected. */
 const MAX_BUFFERED_BYTES = 1024 * 1024;

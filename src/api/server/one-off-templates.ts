@@ -3,9 +3,9 @@
 // CLI is killed between the two requests.
 
 import { randomUUID } from "node:crypto";
-import type { OneOffTemplate } from "#core/commands/stacks/one-off.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { jsonBytes } from "#core/base/sizes.ts";
+import type { OneOffTemplate } from "#core/commands/stacks/one-off.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Actor } from "./context.ts";
 import { MAX_BUFFERED_BODY_BYTES, PerCallerLimit } from "./limits.ts";

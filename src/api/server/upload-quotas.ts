@@ -4,10 +4,10 @@
 // after a day.
 
 import { isAllowed, stackOfScopes } from "#auth/roles.ts";
-import { limitSettingsOf } from "#core/commands/access/limits.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { blobsOf, type ImageBlob } from "#core/model/services/image.ts";
+import { limitSettingsOf } from "#core/commands/access/limits.ts";
 import { formatAmount, limitHint, limitOf, LIMITS } from "#core/model/access/limits.ts";
+import { blobsOf, type ImageBlob } from "#core/model/services/image.ts";
 import { UPLOAD_RETENTION_MS } from "#images/blob-store.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";

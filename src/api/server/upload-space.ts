@@ -2,10 +2,10 @@
 // can fetch again. Only if that is not enough, old stored images go. A token displaces only images that it may remove.
 
 import { isAllowed } from "#auth/roles.ts";
-import { dropImagesForSpace } from "#core/commands/images/image-space.ts";
 import { reasonOf } from "#core/base/errors.ts";
-import type { ImageBlob } from "#core/model/services/image.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import { dropImagesForSpace } from "#core/commands/images/image-space.ts";
+import type { ImageBlob } from "#core/model/services/image.ts";
 import { deleteUnusedLayers } from "#images/unused-layers.ts";
 import type { Log } from "#ports/log.ts";
 import type { Backend } from "../backend/backend.ts";

@@ -10,8 +10,8 @@ import {
   UnsatisfiedFlagError,
   UnsatisfiedPositionalError,
 } from "@stricli/core";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { closestMatch } from "#core/base/closest-match.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 
 /**
  * Converts a parser error to a `DavitError` with a hint. Errors thrown by davit's own value parsers are returned

@@ -2,10 +2,10 @@
 // command, a command of that name in another group, or the most similar name. Pure.
 
 import type { RouteMap } from "@stricli/core";
-import { DavitError } from "#core/base/errors.ts";
 import { closestMatch } from "#core/base/closest-match.ts";
-import { formatChoices } from "./bad-arguments.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { CliContext } from "../base/context.ts";
+import { formatChoices } from "./bad-arguments.ts";
 
 type CommandGroup = Pick<RouteMap<CliContext>, "getAllEntries">;
 

@@ -2,16 +2,16 @@
 // output and prompts. Commands access the process only through this context.
 
 import type { Command, CommandContext } from "@stricli/core";
+import type { DavitClient } from "#client/types.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { NextRunTime } from "#core/model/services/job.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
+import type { Restorer } from "#ports/restorer.ts";
 import { describeCluster, isNamedOrRemote } from "../connection/choose-cluster.ts";
 import type { ClusterSelection } from "../connection/cluster-selection.ts";
 import { booleanFlag } from "./flags.ts";
 import { toSafeJson } from "./sanitize.ts";
 import { wrapLines } from "./wrap.ts";
-import type { DavitClient } from "#client/types.ts";
-import type { Restorer } from "#ports/restorer.ts";
-import type { HostCommands } from "#ports/host-shell.ts";
 
 /** The subcommands of a command, by name. */
 export type Commands = Readonly<Record<string, Command<CliContext>>>;

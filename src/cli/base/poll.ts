@@ -3,10 +3,10 @@
 // Ctrl-C stops the waiting but not the operation. The code in `wait.ts` reads a stream instead of polling, but shares
 // the Ctrl-C and retry helpers.
 
+import { formatDuration } from "#client/units.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { type CliContext, printInfo, delay } from "./context.ts";
 import { EXIT } from "./exit-codes.ts";
-import { formatDuration } from "#client/units.ts";
 
 const POLL_INTERVAL_MS = 300;
 /** How long a command retries while the coordinator is unreachable. A restart takes only seconds. */

@@ -5,12 +5,12 @@ import { accessSync, constants, existsSync } from "node:fs";
 import { homedir, hostname } from "node:os";
 import { dirname, join } from "node:path";
 import type { Duplex } from "node:stream";
-import packageJson from "../../../package.json" with { type: "json" };
 import type { ClientTarget } from "#client/transport.ts";
 import type { DavitClient } from "#client/types.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import type { SshFiles } from "#ssh/config/resolve.ts";
 import { INSTALLED_SOCKET } from "#ssh/base/paths.ts";
+import type { SshFiles } from "#ssh/config/resolve.ts";
+import packageJson from "../../../package.json" with { type: "json" };
 import type { Cluster } from "./choose-cluster.ts";
 import type { Environment } from "./saved-contexts.ts";
 

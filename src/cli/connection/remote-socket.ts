@@ -3,12 +3,12 @@
 
 import type { Writable } from "node:stream";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import type { Connection } from "#ssh/connection/connection.ts";
-import { dialSocket, runUntilClosed } from "#ssh/connection/dial.ts";
 import { INSTALLED_SOCKET } from "#ssh/base/paths.ts";
 import { rootArgv } from "#ssh/base/quote.ts";
 import { scriptArgv } from "#ssh/base/script.ts";
 import { formatTarget } from "#ssh/base/target.ts";
+import type { Connection } from "#ssh/connection/connection.ts";
+import { dialSocket, runUntilClosed } from "#ssh/connection/dial.ts";
 import findSocketScript from "./find-socket.sh" with { type: "text" };
 import sudoSocketScript from "./sudo-socket.sh" with { type: "text" };
 

@@ -1,7 +1,6 @@
 // Embeds the manual in the binary, for `davit help TOPIC`. The pages for developers are left out, because they are
 // about the source code.
 
-import topics from "../../../docs/README.md" with { type: "text" };
 import api from "../../../docs/api.md" with { type: "text" };
 import autoscaling from "../../../docs/autoscaling.md" with { type: "text" };
 import backup from "../../../docs/backup.md" with { type: "text" };
@@ -32,6 +31,7 @@ import oneWriter from "../../../docs/one-writer.md" with { type: "text" };
 import performance from "../../../docs/performance.md" with { type: "text" };
 import postgres from "../../../docs/postgres.md" with { type: "text" };
 import programs from "../../../docs/programs.md" with { type: "text" };
+import topics from "../../../docs/README.md" with { type: "text" };
 import recoveryStates from "../../../docs/recovery-states.md" with { type: "text" };
 import rollouts from "../../../docs/rollouts.md" with { type: "text" };
 import scheduling from "../../../docs/scheduling.md" with { type: "text" };

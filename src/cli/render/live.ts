@@ -2,8 +2,8 @@
 
 import type { StreamName, Terminal } from "../base/context.ts";
 import { sanitizeKeepingColors } from "../base/sanitize.ts";
-import { truncate } from "./table.ts";
 import { wrapLines } from "../base/wrap.ts";
+import { truncate } from "./table.ts";
 
 /** Its `write` is unfiltered, because moving the cursor needs escape sequences. */
 type LiveLinesTerminal = Pick<Terminal, "write" | "size">;

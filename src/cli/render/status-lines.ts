@@ -1,8 +1,8 @@
 // Lays out one line for each service or host of a waiting command: a mark, the name, a status and the time. Pure.
 
-import type { Colorize } from "./color.ts";
 import { sanitize, toSingleLine } from "../base/sanitize.ts";
 import { wrapWords } from "../base/wrap.ts";
+import type { Colorize } from "./color.ts";
 
 export type StatusLine = {
   readonly tone: keyof typeof MARKS;

@@ -1,12 +1,12 @@
 // Formats the cluster's problems and the table of controllers (the coordinator's background work) for `davit status`.
 // Pure.
 
+import { formatAge } from "#client/units.ts";
 import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
 import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
 import { toSingleLine } from "../base/sanitize.ts";
 import type { Colorize } from "./color.ts";
 import { renderTable } from "./table.ts";
-import { formatAge } from "#client/units.ts";
 
 /** More names would not fit on a line or two of a terminal. */
 const MAX_NAMED_VOLUMES = 8;

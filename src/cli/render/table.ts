@@ -3,9 +3,9 @@
 
 import { withShortReferences } from "#core/model/services/image.ts";
 import { type CliContext, columnsOf } from "../base/context.ts";
-import { type Column, fitColumns, widthOf } from "./fit-table.ts";
 import { toSingleLine } from "../base/sanitize.ts";
 import { wrapWords } from "../base/wrap.ts";
+import { type Column, fitColumns, widthOf } from "./fit-table.ts";
 
 /** A text, or one text for a pipe and another for a terminal. */
 export type Cell = string | { readonly pipe: string; readonly terminal: string };

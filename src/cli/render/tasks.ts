@@ -1,12 +1,12 @@
 // Renders the table of tasks for all `ps` commands.
 
-import { withBrackets } from "#core/base/ip-address.ts";
+import { formatAge, shortId, shortImage } from "#client/units.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
+import { withBrackets } from "#core/base/ip-address.ts";
 import { type CliContext, printResult } from "../base/context.ts";
 import { sanitize } from "../base/sanitize.ts";
 import { type Colorize, createColorizer, noColor, type Tone } from "./color.ts";
 import { renderTable, tableWidth, truncatedInPipe } from "./table.ts";
-import { formatAge, shortId, shortImage } from "#client/units.ts";
 
 /** Maximum width of the REASON column in a pipe. `--json` shows longer reasons in full. */
 const MAX_REASON_WIDTH = 100;

@@ -1,8 +1,8 @@
 // Renders the resource usage tables of `davit top`. Pure.
 
 import type { UsageMetrics, UsageView } from "#contract/monitoring/usage.ts";
-import { renderTable } from "./table.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
+import { renderTable } from "./table.ts";
 
 export const USAGE_SORT_ORDERS = ["cpu", "memory", "network", "name"] as const;
 export type UsageLayout = { readonly sort: (typeof USAGE_SORT_ORDERS)[number]; readonly tasks: boolean };

@@ -3,6 +3,7 @@
 // these rows.
 
 import { readBlockIo } from "../values/block-io.ts";
+import { readCommandLine } from "../values/command-line.ts";
 import {
   readCapabilities,
   readDnsServers,
@@ -32,7 +33,6 @@ import {
   integerReader,
   enumReader,
 } from "../values/fields.ts";
-import { readCommandLine } from "../values/command-line.ts";
 import { type KeyTable, rowsForChildKeys, keyRow } from "../values/key-row.ts";
 
 const passedToDocker = keyRow("engine");

@@ -4,6 +4,13 @@
 
 import { reasonOf } from "#core/base/errors.ts";
 import {
+  type ConfigFile,
+  type ConfigMount,
+  type FolderMount,
+  MAX_CONFIG_BYTES,
+  MAX_STACK_CONFIG_BYTES,
+} from "#core/model/services/mounts.ts";
+import {
   encodeFolder,
   type FolderEntry,
   MAX_FOLDER_BYTES,
@@ -16,17 +23,10 @@ import {
   type PackedFolder,
   packFolder,
 } from "#core/model/volumes/stored-folder.ts";
-import {
-  type ConfigFile,
-  type ConfigMount,
-  type FolderMount,
-  MAX_CONFIG_BYTES,
-  MAX_STACK_CONFIG_BYTES,
-} from "#core/model/services/mounts.ts";
 import type { ReadFile } from "../tree/disk.ts";
+import type { Environment } from "../tree/interpolate.ts";
 import { type ComposeNode, get, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { absolutePath, isRemote } from "../tree/paths.ts";
-import type { Environment } from "../tree/interpolate.ts";
 import { nonExtensionEntries, type ComposeReader } from "../values/reader.ts";
 
 /** Message fragment for a file that is too large to send to the nodes. */

@@ -2,18 +2,18 @@
 // stack. Writable ones become volumes. Pure except for reading files.
 
 import { posix } from "node:path";
+import type { LocalPathsView } from "#contract/volumes/volumes.ts";
 import { isSystemPath } from "#core/facts/volumes/host-folders.ts";
-import { FOLDER_ROOT, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
 import type { Mount, VolumeMount } from "#core/model/services/mounts.ts";
 import type { VolumeSpec } from "#core/model/services/service-spec.ts";
+import { FOLDER_ROOT, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
 import { type LocalEntry, MAX_MOUNTED_FOLDER_BYTES } from "#core/model/volumes/stored-folder.ts";
 import type { FileContent, FolderContents, ReadFile } from "../tree/disk.ts";
 import type { SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
-import { type Configs, TOO_LARGE_TEXT } from "./configs.ts";
 import type { ComposeReader } from "../values/reader.ts";
+import { type Configs, TOO_LARGE_TEXT } from "./configs.ts";
 import { nameVolume, type VolumeNamingContext } from "./volumes.ts";
-import type { LocalPathsView } from "#contract/volumes/volumes.ts";
 
 /** Matches targets such as `app.conf` or `init.sql`, which are unlikely to be folders. */
 const FILE_NAME = /[^.]\.[a-z][a-z0-9]{1,5}$/i;

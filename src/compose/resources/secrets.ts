@@ -3,15 +3,15 @@
 
 import type { StackSpec } from "#contract/services/service-spec.ts";
 import { byName, compareBy } from "#core/base/compare.ts";
-import type { SecretMount } from "#core/model/services/mounts.ts";
 import { secretValueProblem } from "#core/model/access/secret.ts";
+import type { SecretMount } from "#core/model/services/mounts.ts";
 import type { ContainerSpec, Labels } from "#core/model/services/service-spec.ts";
 import { type ComposeNode, get, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
-import { type ConfigInput, OWNER_ID_RANGE, readLocalFile } from "./configs.ts";
+import { readCommandLine } from "../values/command-line.ts";
 import { readExternal } from "../values/external.ts";
 import { nonExtensionEntries } from "../values/reader.ts";
-import { readCommandLine } from "../values/command-line.ts";
+import { type ConfigInput, OWNER_ID_RANGE, readLocalFile } from "./configs.ts";
 
 const SECRETS_FOLDER = "/run/secrets/";
 const READ_ONLY_MODE = 0o444;

@@ -1,14 +1,14 @@
 // Defines what the readers of a service's keys know about the rest of the Compose file.
 
 import type { NextRunTime } from "#core/model/services/job.ts";
-import type { KeyRow } from "../values/key-row.ts";
-import type { KnownKeys } from "../values/key-support.ts";
 import type { ReadFile } from "../tree/disk.ts";
 import type { Environment } from "../tree/interpolate.ts";
+import type { KeyRow } from "../values/key-row.ts";
+import type { KnownKeys } from "../values/key-support.ts";
+import type { ComposeReader } from "../values/reader.ts";
 import type { AnonymousVolumes } from "./anonymous-volumes.ts";
 import type { Configs } from "./configs.ts";
 import type { LocalMounts } from "./local-mounts.ts";
-import type { ComposeReader } from "../values/reader.ts";
 import type { Secrets } from "./secrets.ts";
 import type { DeclaredVolumes } from "./volumes.ts";
 

@@ -1,9 +1,9 @@
 // Reads `x-davit.backup` of a volume: the repository, the schedule, the retention, and the commands that run in a
 // container before and after a backup. The backups are made with the program `restic`.
 
-import { parseRepository, REPOSITORY_FORMS } from "#core/model/volumes/backup-repository.ts";
 import type { JobSchedule, NextRunTime } from "#core/model/services/job.ts";
 import type { BackupSpec } from "#core/model/services/service-spec.ts";
+import { parseRepository, REPOSITORY_FORMS } from "#core/model/volumes/backup-repository.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { type KeyTable, rowsForChildKeys, keyRow } from "../values/key-row.ts";
 import type { ComposeReader } from "../values/reader.ts";

@@ -1,13 +1,13 @@
 // Reads the top-level `volumes` of a Compose file, and generates names for volumes that have none. Pure.
 
-import { unusedVolumeName } from "#core/model/volumes/folder-volume.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import type { VolumeSpec } from "#core/model/services/service-spec.ts";
+import { unusedVolumeName } from "#core/model/volumes/folder-volume.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
-import { readExternal } from "../values/external.ts";
 import { bindsFolder, startsWithPwdOrHome } from "../tree/paths.ts";
-import { type BackupContext, readBackup } from "./volume-backup.ts";
+import { readExternal } from "../values/external.ts";
 import { nonExtensionEntries, type ComposeReader } from "../values/reader.ts";
+import { type BackupContext, readBackup } from "./volume-backup.ts";
 
 /** `folder` is set if the `device` of the volume is a local folder. */
 type DeclaredVolume = { readonly spec: VolumeSpec; readonly folder?: string };

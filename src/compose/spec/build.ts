@@ -2,9 +2,9 @@
 // they only receive finished images. Pure.
 
 import { builtImageName } from "#core/model/services/image.ts";
+import type { Environment } from "../tree/interpolate.ts";
 import { type ComposeNode, get, type MapNode, textNode, nonNull } from "../tree/node.ts";
 import { absolutePath, isRemote } from "../tree/paths.ts";
-import type { Environment } from "../tree/interpolate.ts";
 import { readExtraHosts } from "../values/fields.ts";
 import type { ComposeReader } from "../values/reader.ts";
 

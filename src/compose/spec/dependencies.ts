@@ -7,8 +7,8 @@ import {
   type ServiceSpec,
 } from "#core/model/services/service-spec.ts";
 import { type ComposeNode, get, mapAt, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
-import { type Links, linkDependencies, isInCycle } from "./links.ts";
 import type { ComposeReader } from "../values/reader.ts";
+import { type Links, linkDependencies, isInCycle } from "./links.ts";
 
 /**
  * Returns the dependencies of each service, by service key. `activeServices` are enabled by the selected profiles;

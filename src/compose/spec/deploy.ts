@@ -1,6 +1,7 @@
 // Reads the `deploy` section of a service and its older equivalents (`scale`, `cpus`, `restart`, …) into mode,
 // placement, resources, restart policy and update policy. Pure.
 
+import { attributeProblem, parseConstraint } from "#core/facts/nodes/constraint.ts";
 import type {
   Constraint,
   PlacementSpec,
@@ -11,11 +12,10 @@ import type {
   ServiceSpec,
 } from "#core/model/services/service-spec.ts";
 import { DEFAULT_UPDATE_POLICY, type UpdatePolicy } from "#core/model/services/update-policy.ts";
-import { attributeProblem, parseConstraint } from "#core/facts/nodes/constraint.ts";
 import { type ComposeNode, get, type MapNode, mapAt, nonNull } from "../tree/node.ts";
-import { hasJobKeys, type JobKeys, readJobMode } from "../x-davit/job.ts";
 import { readMemory } from "../values/engine-values.ts";
 import type { ComposeReader } from "../values/reader.ts";
+import { hasJobKeys, type JobKeys, readJobMode } from "../x-davit/job.ts";
 
 /** The default restart policy: always restart, with an initial delay of one second. */
 export const DEFAULT_RESTART: RestartPolicy = { condition: "any", delayMs: 1_000, maxAttempts: 0, windowMs: 0 };

@@ -1,8 +1,8 @@
 // Reads `env_file` and `label_file` of a service. These are files of NAME=value lines on the machine where the command
 // runs. Pure except for reading files.
 
-import { type EnvFile, parseEnvFile, parseRawEnvFile } from "../tree/env-file.ts";
 import { type ReadFile, textOfFile } from "../tree/disk.ts";
+import { type EnvFile, parseEnvFile, parseRawEnvFile } from "../tree/env-file.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";

@@ -1,10 +1,10 @@
 // Reads `post_start` and `pre_stop` into lifecycle hooks. Pure.
 
 import type { Hook } from "#core/model/services/service-spec.ts";
-import { type ComposeNode, get, nonNull } from "../tree/node.ts";
 import type { Environment } from "../tree/interpolate.ts";
-import type { ComposeReader } from "../values/reader.ts";
+import { type ComposeNode, get, nonNull } from "../tree/node.ts";
 import { readCommandLine } from "../values/command-line.ts";
+import type { ComposeReader } from "../values/reader.ts";
 
 /** Returns undefined when there are no hooks. Variables without a value are looked up in `environment`. */
 export function readHooks(

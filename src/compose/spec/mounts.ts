@@ -2,14 +2,14 @@
 // refers to the user's machine, not to the node; local-mounts.ts handles such paths. Pure.
 
 import { posix } from "node:path";
-import type { BindMount, Mount, TmpfsMount } from "#core/model/services/mounts.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import type { BindMount, Mount, TmpfsMount } from "#core/model/services/mounts.ts";
+import type { AnonymousVolumes } from "../resources/anonymous-volumes.ts";
+import type { LocalMounts, LocalSource } from "../resources/local-mounts.ts";
+import type { DeclaredVolumes } from "../resources/volumes.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { startsWithPwdOrHome } from "../tree/paths.ts";
-import type { LocalMounts, LocalSource } from "../resources/local-mounts.ts";
 import type { ComposeReader } from "../values/reader.ts";
-import type { DeclaredVolumes } from "../resources/volumes.ts";
-import type { AnonymousVolumes } from "../resources/anonymous-volumes.ts";
 import { parseBytes } from "../values/values.ts";
 
 const VOLUMES_KEY_PATH = "services.*.volumes";

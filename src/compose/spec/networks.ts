@@ -3,8 +3,8 @@
 import type { ContainerSpec, NetworkAttachment, NetworkSpec } from "#core/model/services/service-spec.ts";
 import { get, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { readExternal } from "../values/external.ts";
-import { checkFixedAddresses } from "./fixed-addresses.ts";
 import { nonExtensionEntries, type ComposeReader } from "../values/reader.ts";
+import { checkFixedAddresses } from "./fixed-addresses.ts";
 
 const MODES = ["host", "none", "bridge", "default"] as const;
 

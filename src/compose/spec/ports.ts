@@ -4,8 +4,8 @@
 import { hostIpProblem } from "#core/model/network/published-port.ts";
 import type { PortSpec } from "#core/model/services/service-spec.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
-import type { ComposeReader } from "../values/reader.ts";
 import { parsePortText } from "../tree/port-text.ts";
+import type { ComposeReader } from "../values/reader.ts";
 import { parsePortRange, type PortRange } from "../values/values.ts";
 
 /** The range from which a host port is picked when none is given, as in Swarm. */

@@ -1,11 +1,12 @@
 // Converts one service of the merged Compose file into a service spec. Unordered lists are sorted, so that the spec
 // hash does not depend on their order in the file. Pure except for reading the files that the service refers to.
 
+import { withExposedPorts } from "#core/assignments/readiness-ports.ts";
+import { optionalField } from "#core/base/optional-field.ts";
+import type { IngressSpec } from "#core/model/network/ingress.ts";
 import { isImageName } from "#core/model/services/image-name.ts";
 import { builtImageName } from "#core/model/services/image.ts";
-import type { IngressSpec } from "#core/model/network/ingress.ts";
 import type { Mount } from "#core/model/services/mounts.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import {
   DEFAULT_STOP_GRACE_MS,
   type ContainerSpec,
@@ -20,9 +21,12 @@ import {
   type RuntimeOptions,
 } from "#core/model/services/service-spec.ts";
 import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
-import { withExposedPorts } from "#core/assignments/readiness-ports.ts";
-import type { SpecPart, KeyRow } from "../values/key-row.ts";
+import type { ServiceContext } from "../resources/service-context.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
+import { readFields } from "../values/fields.ts";
+import type { SpecPart, KeyRow } from "../values/key-row.ts";
+import type { ComposeReader } from "../values/reader.ts";
+import { parsePortRange } from "../values/values.ts";
 import { readIngress } from "../x-davit/ingress.ts";
 import { DEFAULT_JOB_RESTART_POLICY, readJobKeys, readJob } from "../x-davit/job.ts";
 import { readAccessPolicy } from "../x-davit/policy.ts";
@@ -31,17 +35,13 @@ import { readScale } from "../x-davit/scale.ts";
 import { readOnLeaseLost, readPlacementOptions } from "../x-davit/service.ts";
 import { readUpdateExtension } from "../x-davit/update.ts";
 import { readMode, readPlacement, readResources, readRestart, readUpdate, readAutomatic } from "./deploy.ts";
+import { readDeviceRequests } from "./device-requests.ts";
 import { readEnvFiles, readLabelFiles } from "./env-files.ts";
-import { readFields } from "../values/fields.ts";
 import { readHealth } from "./health.ts";
 import { readHooks } from "./hooks.ts";
 import { readMounts, readTmpfs } from "./mounts.ts";
-import { comparePorts, readPorts } from "./ports.ts";
 import { mainServiceKeyOf, readAttachments, readNetworkMode } from "./networks.ts";
-import type { ComposeReader } from "../values/reader.ts";
-import type { ServiceContext } from "../resources/service-context.ts";
-import { parsePortRange } from "../values/values.ts";
-import { readDeviceRequests } from "./device-requests.ts";
+import { comparePorts, readPorts } from "./ports.ts";
 
 const SERVICE_KEY_PATTERN = "services.*";
 

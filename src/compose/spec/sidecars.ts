@@ -4,8 +4,8 @@
 import { mainServiceOf } from "#core/facts/services/sidecars.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { get, mapAt, type MapNode } from "../tree/node.ts";
-import { mainServiceKeyOf } from "./networks.ts";
 import type { ComposeReader } from "../values/reader.ts";
+import { mainServiceKeyOf } from "./networks.ts";
 
 /** `specs` has the order of `activeServices`. `allServices` also has the services of other profiles. */
 export function withSidecarReplicas(

@@ -3,8 +3,8 @@
 
 import { byName, compareBy } from "#core/base/compare.ts";
 import type { ContainerSpec, RuntimeOptions } from "#core/model/services/service-spec.ts";
-import type { KeyRow, SpecPart, FieldReader } from "./key-row.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
+import type { KeyRow, SpecPart, FieldReader } from "./key-row.ts";
 import type { ComposeReader } from "./reader.ts";
 import { parseDuration } from "./values.ts";
 

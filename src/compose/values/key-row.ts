@@ -9,10 +9,10 @@ import type {
   ServiceSpec,
   TaskTemplate,
 } from "#core/model/services/service-spec.ts";
-import type { ComposeReader } from "./reader.ts";
 import type { MergeRule } from "../tree/merge.ts";
 import type { ComposeNode } from "../tree/node.ts";
 import type { KeySupport, RowsByPath, SupportLevel } from "./key-support.ts";
+import type { ComposeReader } from "./reader.ts";
 
 /** Reads the value of a key. If it returns undefined, the field is omitted. */
 export type FieldReader<Value> = (reader: ComposeReader, node: ComposeNode, path: string) => Value | undefined;

@@ -2,7 +2,6 @@
 // records the problem and returns a fallback, so that all problems of a file are reported together.
 
 import { closestMatch } from "#core/base/closest-match.ts";
-import type { KnownKeys } from "./key-support.ts";
 import {
   type ComposeNode,
   type MapEntry,
@@ -11,6 +10,7 @@ import {
   type Problem,
   nonNull,
 } from "../tree/node.ts";
+import type { KnownKeys } from "./key-support.ts";
 import { parseBytes, parseDuration } from "./values.ts";
 
 const EXTENSION = "x-davit";

@@ -3,8 +3,8 @@
 import { DavitError } from "#core/base/errors.ts";
 import type { JobSchedule, NextRunTime } from "#core/model/services/job.ts";
 import { type ComposeNode, get, type SourceLocation } from "../tree/node.ts";
-import type { ComposeReader } from "./reader.ts";
 import { X_DAVIT_PATH } from "./key-row.ts";
+import type { ComposeReader } from "./reader.ts";
 
 const DEFAULT_TIMEZONE = "UTC";
 

@@ -3,9 +3,9 @@
 
 import { DATA_FOLDER, FILE_VARIABLES, functionHas, snapshotCommand } from "#core/model/functions/function-files.ts";
 import type { ServiceSpec, VolumeSpec } from "#core/model/services/service-spec.ts";
-import { type KeyTable, keyRow } from "../values/key-row.ts";
 import type { ServiceContext } from "../resources/service-context.ts";
 import type { ComposeNode } from "../tree/node.ts";
+import { type KeyTable, keyRow } from "../values/key-row.ts";
 
 export const FUNCTION_DATA_KEYS: KeyTable = {
   "services.*.x-davit.function.data": keyRow("davit", `the volume for the function's state, at ${DATA_FOLDER}`),

@@ -3,8 +3,8 @@
 
 import { FUNCTION_IMAGE, FUNCTION_PORT } from "#core/model/functions/function.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
-import type { ComposeReader } from "../values/reader.ts";
 import { type ComposeNode, get, type MapNode, textNode, withEntry, withoutEntry, nonNull } from "../tree/node.ts";
+import type { ComposeReader } from "../values/reader.ts";
 
 /** A default value for a key. The default is not applied if the file sets `path` or any of the `overridingPaths`. */
 type KeyDefault = readonly [path: string, value: string, ...overridingPaths: string[]];

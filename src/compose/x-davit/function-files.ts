@@ -12,11 +12,11 @@ import {
   MAX_STORED_FOLDER_BYTES,
   MAX_STORED_FOLDER_ENTRIES,
 } from "#core/model/volumes/stored-folder.ts";
-import { type KeyTable, keyRow } from "../values/key-row.ts";
 import { formatPathList } from "../resources/local-mounts.ts";
 import type { ServiceContext } from "../resources/service-context.ts";
 import { type ComposeNode, get, type MapNode, nonNull, type SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
+import { type KeyTable, keyRow } from "../values/key-row.ts";
 import { nodeAt } from "./function-defaults.ts";
 import { siteWarnings } from "./function-site.ts";
 

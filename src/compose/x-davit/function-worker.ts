@@ -3,8 +3,8 @@
 
 import { RUNTIME_VARIABLES, type WorkerSettings } from "#core/model/functions/function.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
-import type { ComposeReader } from "../values/reader.ts";
 import { type MapNode, textNode, withEntry } from "../tree/node.ts";
+import type { ComposeReader } from "../values/reader.ts";
 import { nodeAt } from "./function-defaults.ts";
 
 export type WorkerDefaults = {

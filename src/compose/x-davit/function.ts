@@ -4,17 +4,17 @@
 // each scheduled time, regardless of the replica count. The module has no side effects.
 
 import { posix } from "node:path";
-import { FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
 import { FILE_VARIABLES, functionHas } from "#core/model/functions/function-files.ts";
 import { BUNDLE_FOLDER, FUNCTION_PORT, RUNTIME_VARIABLES, SCHEDULED_SUFFIX } from "#core/model/functions/function.ts";
 import { DEFAULT_RESPONSE_TIMEOUT_MS } from "#core/model/network/ingress.ts";
 import type { FolderMount } from "#core/model/services/mounts.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { DEFAULT_UPDATE_POLICY } from "#core/model/services/update-policy.ts";
-import { type KeyTable, keyRow } from "../values/key-row.ts";
+import { FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
 import type { ServiceContext } from "../resources/service-context.ts";
 import { type ComposeNode, get, type MapNode, type SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
+import { type KeyTable, keyRow } from "../values/key-row.ts";
 import { FUNCTION_DATA_KEYS, withData } from "./function-data.ts";
 import { nodeAt, withDefaultMemory } from "./function-defaults.ts";
 import { FUNCTION_FILE_KEYS, type FunctionProject, withFiles, type BundleMessage } from "./function-files.ts";

@@ -3,9 +3,9 @@
 // are interval, timeout, retries, start_period and start_interval.
 
 import type { Probe } from "#core/model/services/service-spec.ts";
+import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { type KeyTable, rowsForChildKeys, keyRow } from "../values/key-row.ts";
 import type { ComposeReader } from "../values/reader.ts";
-import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 
 const HEALTH_KEY_PATTERN = "services.*.x-davit.health";
 const PORT_LIMITS = { min: 1, max: 65_535, integerOnly: true } as const;

@@ -3,9 +3,9 @@
 
 import { compareBy, compareText } from "#core/base/compare.ts";
 import type { AllowedCaller, PortProtocol, EndpointSpec } from "#core/model/services/service-spec.ts";
+import { type ComposeNode, get } from "../tree/node.ts";
 import { type KeyTable, rowsForChildKeys, keyRow } from "../values/key-row.ts";
 import type { ComposeReader } from "../values/reader.ts";
-import { type ComposeNode, get } from "../tree/node.ts";
 
 const POLICY_PATH = "services.*.x-davit.policy";
 

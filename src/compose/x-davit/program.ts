@@ -3,15 +3,15 @@
 // files.
 
 import { posix } from "node:path";
-import { FOLDER_ROOT, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
 import { PROGRAM_FOLDER, PROGRAM_IMAGE } from "#core/model/services/program.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
+import { FOLDER_ROOT, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
 import { type LocalEntry, MAX_STORED_FOLDER_BYTES } from "#core/model/volumes/stored-folder.ts";
-import type { ComposeReader } from "../values/reader.ts";
 import type { ServiceContext } from "../resources/service-context.ts";
 import type { FileContent, FolderContents } from "../tree/disk.ts";
 import { type MapNode, textNode, withEntry } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
+import type { ComposeReader } from "../values/reader.ts";
 import { nodeAt } from "./function-defaults.ts";
 import { checkCommand, EXECUTE_BITS, linkProblem } from "./program-checks.ts";
 

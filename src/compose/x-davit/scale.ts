@@ -4,9 +4,9 @@
 import { optionalField } from "#core/base/optional-field.ts";
 import { clampToBounds, MIN_IDLE_MS } from "#core/model/scale.ts";
 import type { AutoscaleSpec, ScaleSpec, ServiceMode, ServiceSpec } from "#core/model/services/service-spec.ts";
+import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { type KeyTable, keyRow } from "../values/key-row.ts";
 import type { ComposeReader } from "../values/reader.ts";
-import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 
 const SCALE_PATH = "services.*.x-davit.scale";
 const DEFAULT_IDLE_MS = 300_000;

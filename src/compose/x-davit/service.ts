@@ -13,10 +13,10 @@ import {
   type PlacementStrategy,
   type TaskTemplate,
 } from "#core/model/services/service-spec.ts";
-import { type KeyTable, rowsForChildKeys, keyRow, X_DAVIT_PATH } from "../values/key-row.ts";
-import { readDurationMs, readTextList } from "../values/fields.ts";
-import type { ComposeReader } from "../values/reader.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
+import { readDurationMs, readTextList } from "../values/fields.ts";
+import { type KeyTable, rowsForChildKeys, keyRow, X_DAVIT_PATH } from "../values/key-row.ts";
+import type { ComposeReader } from "../values/reader.ts";
 import { FUNCTION_KEYS } from "./function.ts";
 import { HEALTH_KEYS } from "./health.ts";
 import { INGRESS_KEYS } from "./ingress.ts";

@@ -3,10 +3,10 @@
 // not change the hash of the service's specification.
 
 import type { CountOrPercent, UpdatePolicy, UpdateStrategy } from "#core/model/services/update-policy.ts";
+import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { type KeyTable, keyRow, X_DAVIT_PATH } from "../values/key-row.ts";
 import type { ComposeReader } from "../values/reader.ts";
 import { parseDuration } from "../values/values.ts";
-import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 
 export const UPDATE_KEYS: KeyTable = {
   [`${X_DAVIT_PATH}.update`]: keyRow("davit", "options that deploy.update_config does not have"),

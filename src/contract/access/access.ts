@@ -2,10 +2,10 @@
 // which is used as its ETag.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 import { endpoint } from "../base/endpoint.ts";
 import { shortText } from "../base/fields.ts";
 import type { Infer } from "../base/infer.ts";
+import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 
 const tokenFields = {
   id: text,

@@ -1,11 +1,11 @@
 // Defines the API schemas and endpoints for serving the dashboard through the ingress proxy, and for invitation links.
 
 import { z } from "@hono/zod-openapi";
-import { tokenSchema } from "./access.ts";
 import { endpoint } from "../base/endpoint.ts";
 import { shortText } from "../base/fields.ts";
 import type { Infer } from "../base/infer.ts";
 import { optional, text, timestamp } from "../base/response-fields.ts";
+import { tokenSchema } from "./access.ts";
 
 const dashboardSchema = z
   .object({

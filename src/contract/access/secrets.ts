@@ -2,10 +2,10 @@
 // never a value. A secret's `index` field is a version counter, and serves as the ETag.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "../base/response-fields.ts";
-import { secretInputSchema } from "../services/container.ts";
 import { endpoint } from "../base/endpoint.ts";
 import type { Infer } from "../base/infer.ts";
+import { optional, text, timestamp, integer } from "../base/response-fields.ts";
+import { secretInputSchema } from "../services/container.ts";
 
 const secretSchema = z
   .object({

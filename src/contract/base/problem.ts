@@ -2,9 +2,9 @@
 // of `hint` and is still sent for clients that read it.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, integer } from "./response-fields.ts";
-import type { Infer } from "./infer.ts";
 import type { ErrorCode, ErrorKind } from "./constants.ts";
+import type { Infer } from "./infer.ts";
+import { optional, text, integer } from "./response-fields.ts";
 
 const kind = optional(z.string() as unknown as z.ZodType<ErrorKind>);
 

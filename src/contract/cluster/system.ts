@@ -2,10 +2,10 @@
 // the progress stream that CLI commands wait on.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 import { endpoint, booleanParam, integerParam } from "../base/endpoint.ts";
-import { taskSchema } from "../services/tasks.ts";
 import type { Infer } from "../base/infer.ts";
+import { optional, text, timestamp, integer } from "../base/response-fields.ts";
+import { taskSchema } from "../services/tasks.ts";
 
 export const healthSchema = z
   .object({

@@ -2,15 +2,15 @@
 // so that clients need not poll.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, integer } from "../base/response-fields.ts";
 import { endpoint } from "../base/endpoint.ts";
-import { listCertificates } from "../network/ingress.ts";
-import { listJobs } from "../services/jobs.ts";
-import { listNodes } from "../nodes/nodes.ts";
 import type { Infer } from "../base/infer.ts";
+import { optional, text, integer } from "../base/response-fields.ts";
+import { clusterProblemsSchema } from "../monitoring/status.ts";
+import { listCertificates } from "../network/ingress.ts";
+import { listNodes } from "../nodes/nodes.ts";
+import { listJobs } from "../services/jobs.ts";
 import { listRollouts } from "../services/rollouts.ts";
 import { listServices } from "../services/services.ts";
-import { clusterProblemsSchema } from "../monitoring/status.ts";
 import { listTasks } from "../services/tasks.ts";
 import { listVolumes } from "../volumes/volumes.ts";
 

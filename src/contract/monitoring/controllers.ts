@@ -1,8 +1,8 @@
 // Defines the status schema of the coordinator's controllers, which do its background work.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 import type { Infer } from "../base/infer.ts";
+import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 
 export const controllerStatusSchema = z
   .object({

@@ -2,12 +2,12 @@
 // These problems are unrelated to `problem.ts`, which defines the body of error responses.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, integer } from "../base/response-fields.ts";
-import { backupOperationSchema } from "../volumes/backups.ts";
-import { controllerStatusSchema } from "./controllers.ts";
 import { endpoint } from "../base/endpoint.ts";
 import type { Infer } from "../base/infer.ts";
+import { optional, text, integer } from "../base/response-fields.ts";
 import { failureCauseSchema } from "../services/services.ts";
+import { backupOperationSchema } from "../volumes/backups.ts";
+import { controllerStatusSchema } from "./controllers.ts";
 
 const subjectSchema = z
   .object({

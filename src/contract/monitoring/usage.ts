@@ -2,10 +2,10 @@
 // current and for the last 24 hours.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 import { endpoint } from "../base/endpoint.ts";
 import { shortText } from "../base/fields.ts";
 import type { Infer } from "../base/infer.ts";
+import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 
 /** A measured value. Absent if it is not measured. */
 const metric = optional(z.number());

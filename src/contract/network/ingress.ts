@@ -1,12 +1,12 @@
 // Defines the API schemas and endpoints for ingress routes, their traffic statistics, and certificates.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp } from "../base/response-fields.ts";
 import { endpoint } from "../base/endpoint.ts";
 import { count, texts } from "../base/fields.ts";
+import type { Infer } from "../base/infer.ts";
+import { optional, text, timestamp } from "../base/response-fields.ts";
 import { maintainedServiceSchema } from "../services/services.ts";
 import { accessLogQuery } from "../services/tasks.ts";
-import type { Infer } from "../base/infer.ts";
 
 const certificateStateSchema = z.enum(["valid", "waiting", "failing"]);
 

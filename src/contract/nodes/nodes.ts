@@ -1,14 +1,14 @@
 // Defines the API schemas and endpoints for nodes: listing, joining, updating and removing them.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 import { NODE_CONDITIONS, NODE_ROLES } from "../base/constants.ts";
 import { endpoint, booleanParam } from "../base/endpoint.ts";
 import { acceptParam, patchMap, shortText } from "../base/fields.ts";
-import { resourceAmountsSchema, labelsSchema } from "../services/service-spec.ts";
-import { taskSchema } from "../services/tasks.ts";
 import type { Infer } from "../base/infer.ts";
 import type { Problem } from "../base/problem.ts";
+import { optional, text, timestamp, integer } from "../base/response-fields.ts";
+import { resourceAmountsSchema, labelsSchema } from "../services/service-spec.ts";
+import { taskSchema } from "../services/tasks.ts";
 
 const availability = z.enum(["active", "pause", "drain"]);
 

@@ -2,11 +2,11 @@
 // `docker config create`. The configs of a Compose file are sent with their stack instead, and are not listed here.
 
 import { z } from "@hono/zod-openapi";
-import { configFileSchema } from "./container.ts";
 import { endpoint } from "../base/endpoint.ts";
 import { shortText, textMap } from "../base/fields.ts";
 import type { Infer } from "../base/infer.ts";
 import { integer, optional, text, timestamp } from "../base/response-fields.ts";
+import { configFileSchema } from "./container.ts";
 
 const configSchema = z
   .object({

@@ -2,9 +2,9 @@
 // Durations are in milliseconds and sizes in bytes. An absent field means the default of the engine or of davit.
 
 import { z } from "@hono/zod-openapi";
+import { MAX_CONFIG_BYTES, MAX_SECRET_BYTES, PROBES } from "../base/constants.ts";
 import { bytes, count, durationMs, MAX_ITEMS, optional, text, textMap, texts } from "../base/fields.ts";
 import type { Infer } from "../base/infer.ts";
-import { MAX_CONFIG_BYTES, MAX_SECRET_BYTES, PROBES } from "../base/constants.ts";
 
 const volumeMountSchema = z.strictObject({
   kind: z.literal("volume"),

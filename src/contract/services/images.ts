@@ -2,9 +2,9 @@
 // blobs are missing, upload them, and register the image under a name.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 import { endpoint, integerParam } from "../base/endpoint.ts";
 import type { Infer } from "../base/infer.ts";
+import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 import { imageBuildSchema } from "./service-spec.ts";
 
 const digest = z.string().regex(/^sha256:[0-9a-f]{64}$/);

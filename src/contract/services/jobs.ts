@@ -2,11 +2,11 @@
 // as its ETag.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 import { endpoint, integerParam } from "../base/endpoint.ts";
+import type { Infer } from "../base/infer.ts";
+import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 import { jobSpecSchema, modeSchema } from "./service-spec.ts";
 import { logQuery } from "./tasks.ts";
-import type { Infer } from "../base/infer.ts";
 
 const runSchema = z
   .object({

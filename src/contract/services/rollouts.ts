@@ -1,12 +1,12 @@
 // Defines the API schemas and endpoints for rollouts and for a service's version history.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "../base/response-fields.ts";
+import { ROLLOUT_STATES } from "../base/constants.ts";
 import { endpoint } from "../base/endpoint.ts";
+import type { Infer } from "../base/infer.ts";
+import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 import { versionSourceSchema } from "./service-spec.ts";
 import { changedServiceSchema, serviceSchema } from "./services.ts";
-import { ROLLOUT_STATES } from "../base/constants.ts";
-import type { Infer } from "../base/infer.ts";
 
 const rolloutStateSchema = z.enum(ROLLOUT_STATES);
 

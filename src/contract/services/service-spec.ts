@@ -3,18 +3,18 @@
 // validates the values; after that, a specification is trusted.
 
 import { z } from "@hono/zod-openapi";
-import { configFileSchema, containerSchema, secretInputSchema, healthSchema } from "./container.ts";
-import { bytes, count, durationMs, MAX_ITEMS, optional, text, textMap, texts } from "../base/fields.ts";
-import { ingressSpecSchema } from "./ingress-spec.ts";
 import { MAX_PROJECT_REMOTES, RECORDED_ENV_LIMITS } from "../base/constants.ts";
-import type { Infer } from "../base/infer.ts";
-import { policySchema } from "./update-policy.ts";
 import {
   CONSTRAINT_OPERATORS,
   DEPENDENCY_CONDITIONS,
   HEALTH_TIMING_FIELDS,
   PLACEMENT_STRATEGIES,
 } from "../base/constants.ts";
+import { bytes, count, durationMs, MAX_ITEMS, optional, text, textMap, texts } from "../base/fields.ts";
+import type { Infer } from "../base/infer.ts";
+import { configFileSchema, containerSchema, secretInputSchema, healthSchema } from "./container.ts";
+import { ingressSpecSchema } from "./ingress-spec.ts";
+import { policySchema } from "./update-policy.ts";
 
 export const labelsSchema = textMap;
 export type Labels = Infer<typeof labelsSchema>;

@@ -1,14 +1,14 @@
 // Defines the API schemas and endpoints for services.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "../base/response-fields.ts";
+import { ROLLOUT_STATES } from "../base/constants.ts";
 import { endpoint, booleanParam } from "../base/endpoint.ts";
 import { MAX_ITEMS, patchMap } from "../base/fields.ts";
+import type { Infer } from "../base/infer.ts";
+import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 import { autoscaleSpecSchema, modeSchema, portSchema, serviceSpecSchema, volumeSpecSchema } from "./service-spec.ts";
 import { hostPortSchema, logQuery, taskSchema } from "./tasks.ts";
 import { policyPatchSchema } from "./update-policy.ts";
-import { ROLLOUT_STATES } from "../base/constants.ts";
-import type { Infer } from "../base/infer.ts";
 
 const endpointsSchema = z
   .object({

@@ -1,12 +1,12 @@
 // Defines the API schemas and endpoints for listing, deploying and removing stacks.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, integer, timestamp } from "../base/response-fields.ts";
 import { endpoint, booleanParam } from "../base/endpoint.ts";
+import type { Infer } from "../base/infer.ts";
+import { optional, text, integer, timestamp } from "../base/response-fields.ts";
 import { stackInputsSchema, stackProjectSchema, stackSpecSchema } from "./service-spec.ts";
 import { serviceSchema } from "./services.ts";
 import { taskSchema } from "./tasks.ts";
-import type { Infer } from "../base/infer.ts";
 
 const stackSchema = z
   .object({

@@ -2,11 +2,11 @@
 // containers, and rebalancing them.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "../base/response-fields.ts";
+import { TASK_FAILURE_CAUSES, TASK_STATES } from "../base/constants.ts";
 import { endpoint, booleanParam, integerParam } from "../base/endpoint.ts";
 import { shortText } from "../base/fields.ts";
-import { TASK_FAILURE_CAUSES, TASK_STATES } from "../base/constants.ts";
 import type { Infer } from "../base/infer.ts";
+import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 
 export const hostPortSchema = z.object({
   hostIp: optional(text),

@@ -1,10 +1,10 @@
 // Defines the API schemas and endpoints for volume backups.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 import { endpoint } from "../base/endpoint.ts";
 import { shortText } from "../base/fields.ts";
 import type { Infer } from "../base/infer.ts";
+import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 
 export const backupOperationSchema = z.enum(["backup", "verify", "restore"]);
 

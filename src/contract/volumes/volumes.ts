@@ -2,11 +2,11 @@
 // ETag.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text } from "../base/response-fields.ts";
-import { volumeBackupSchema } from "./backups.ts";
 import { endpoint, booleanParam, integerParam } from "../base/endpoint.ts";
 import { acceptedRiskSchema, acceptParam, shortText } from "../base/fields.ts";
 import type { Infer } from "../base/infer.ts";
+import { optional, text } from "../base/response-fields.ts";
+import { volumeBackupSchema } from "./backups.ts";
 
 const volumeSchema = z
   .object({

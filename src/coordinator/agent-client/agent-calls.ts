@@ -1,12 +1,11 @@
 // Defines the agent requests that the API needs (logs, exec, node state and statistics) and their timeouts.
 
 import type { Duplex } from "node:stream";
-import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
 import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
 import type { CurrentListener, Node } from "#core/model/records.ts";
 import type { AgentLogLine, AgentRequest, ExecQuery } from "#core/protocol/agent-api.ts";
-import type { TaskStreamRequest } from "#core/protocol/task-streams.ts";
 import type {
   InspectImageRequest,
   InspectImageResponse,
@@ -15,6 +14,7 @@ import type {
   LoginCheck,
 } from "#core/protocol/image-calls.ts";
 import type { ListLogsRequest, ListLogsResponse, ReadLogsMessage, ReadLogsRequest } from "#core/protocol/log-calls.ts";
+import type { TaskStreamRequest } from "#core/protocol/task-streams.ts";
 import { type AgentClient, timeoutFor } from "./client.ts";
 import { openTaskStream } from "./task-streams.ts";
 

@@ -5,9 +5,10 @@
 import { type IncomingMessage, request as httpRequest } from "node:http";
 import type { Duplex } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { legacyErrorKind } from "#core/facts/services/legacy-texts.ts";
-import { isEdgeNode, leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { DavitError, type ErrorKind, reasonOf } from "#core/base/errors.ts";
+import { isEdgeNode, leaseMsOf } from "#core/facts/nodes/sites.ts";
+import { legacyErrorKind } from "#core/facts/services/legacy-texts.ts";
+import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { Node } from "#core/model/records.ts";
 import {
   AGENT_ROUTES,
@@ -20,7 +21,6 @@ import {
   type EndpointWithFormat,
   EXEC_PROTOCOL,
 } from "#core/protocol/agent-api.ts";
-import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 
 /** Timeout for the response headers of a stream. An agent that takes longer is hung, or its node is down. */
 const HEADERS_TIMEOUT_MS = 10_000;

@@ -1,16 +1,16 @@
 // Opens the coordinator's SSH connections to its nodes.
 
+import { invariant } from "#core/base/invariant.ts";
+import { parseCidr } from "#core/base/ip-address.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { gatewaysOf, leaseMsOf } from "#core/facts/nodes/sites.ts";
-import { parseCidr } from "#core/base/ip-address.ts";
 import { meshAddress } from "#core/model/network/subnets.ts";
-import type { EdgeRoute } from "#ssh/links/gateway-links.ts";
-import { invariant } from "#core/base/invariant.ts";
 import type { State } from "#core/model/world.ts";
 import type { Clock } from "#ports/clock.ts";
 import { DialPolicy } from "#ssh/connection/dial-policy.ts";
-import { NodeLinks } from "#ssh/links/node-links.ts";
 import type { ConnectionPool } from "#ssh/links/connection-pool.ts";
+import type { EdgeRoute } from "#ssh/links/gateway-links.ts";
+import { NodeLinks } from "#ssh/links/node-links.ts";
 import { OWN_NODE } from "#ssh/links/own-node.ts";
 
 /** The SSH connections to the nodes, and the cluster's SSH key with which the coordinator logs in. */

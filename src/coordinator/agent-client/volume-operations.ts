@@ -1,8 +1,8 @@
 // Runs volume operations on a node through its agent, with input and output of any size. Backpressure keeps memory use
 // bounded. The agent ends an operation when its connection closes.
 
-import { legacyErrorKind } from "#core/facts/services/legacy-texts.ts";
 import { DavitError, rethrowAsTooOld } from "#core/base/errors.ts";
+import { legacyErrorKind } from "#core/facts/services/legacy-texts.ts";
 import type { Node } from "#core/model/records.ts";
 import { encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
 import type {

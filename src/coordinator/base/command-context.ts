@@ -1,7 +1,7 @@
 // Gives commands what they cannot have as pure functions: the time, new IDs and hashes.
 
-import type { CommandContext } from "#core/commands/base/command.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom } from "#core/base/ids.ts";
+import type { CommandContext } from "#core/commands/base/command.ts";
 import type { NextRunTime } from "#core/model/services/job.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Hasher } from "#ports/hasher.ts";

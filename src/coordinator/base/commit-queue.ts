@@ -4,16 +4,16 @@
 // disk may differ. Some stored timestamps are used to measure elapsed time. If the wall clock has jumped, the next
 // transaction first shifts them by the size of the jump.
 
+import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
+import { withStacks } from "#core/confinement/record-stacks.ts";
 import { type ReserveUse, reserveUseOf, REVOCATION_RESERVE_BYTES } from "#core/facts/cluster/reserve-use.ts";
 import { DraftState } from "#core/model/draft-state.ts";
-import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
 import type { AuditDraft, Change, DavitEvent, EventDraft } from "#core/model/records.ts";
 import { applyChanges, type MutableState, type State } from "#core/model/world.ts";
 import { clockJumpChanges } from "#core/plan/clock-jumps.ts";
 import type { DiskReserve } from "#disk/reserve.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Precondition, Store } from "#ports/store.ts";
-import { withStacks } from "#core/confinement/record-stacks.ts";
 
 export type CommitRequest = {
   readonly changes: readonly Change[];

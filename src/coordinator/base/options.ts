@@ -4,10 +4,10 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { optionalField } from "#core/base/optional-field.ts";
-import { DEFAULT_MESH_PORT, DEFAULT_POOL } from "#core/model/records.ts";
 import { renderCidr } from "#core/base/ip-address.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { parseAddressPool } from "#core/model/network/subnets.ts";
+import { DEFAULT_MESH_PORT, DEFAULT_POOL } from "#core/model/records.ts";
 
 export const DEFAULT_LISTEN = "127.0.0.1:7373";
 const LOG_LEVELS = ["debug", "info", "warning", "error"] as const;

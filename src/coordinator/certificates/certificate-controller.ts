@@ -2,6 +2,8 @@
 // certificates immediately. Orders to the ACME server run one at a time. `planCertificates` decides which certificates
 // are due. Results are stored, so the work continues after a restart.
 
+import { reasonOf } from "#core/base/errors.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import {
   classifyCertificate,
   type FailureText,
@@ -12,7 +14,6 @@ import {
   switchSpares,
 } from "#core/ingress/certificate-changes.ts";
 import { type RequiredCertificate, planCertificates } from "#core/ingress/plan-certificates.ts";
-import { reasonOf } from "#core/base/errors.ts";
 import type {
   AcmeAccount,
   CertificateAuthority,
@@ -30,7 +31,6 @@ import {
   type RenewalInfo,
 } from "#ports/certificate-issuer.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
-import { SerialQueue } from "#core/base/serial-queue.ts";
 
 const DAY_MS = 86_400_000;
 const CA_LIFETIME_MS = 3_650 * DAY_MS;

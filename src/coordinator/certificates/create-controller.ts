@@ -10,10 +10,10 @@ import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { CertificateIssuer, CertificateFactory } from "#ports/certificate-issuer.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Hasher } from "#ports/hasher.ts";
-import type { ControllerContext } from "../controllers/controller.ts";
-import type { Coordinator } from "../control/coordinator.ts";
-import { CertificateController } from "./certificate-controller.ts";
 import type { UpOptions } from "../base/options.ts";
+import type { Coordinator } from "../control/coordinator.ts";
+import type { ControllerContext } from "../controllers/controller.ts";
+import { CertificateController } from "./certificate-controller.ts";
 
 const CERTIFICATE_FACTORY: CertificateFactory = {
   newKey,

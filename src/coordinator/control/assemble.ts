@@ -2,10 +2,10 @@
 // while the simulator and tests pass fakes, so all run the same coordinator. Operations on hosts over SSH are set up
 // separately (see `HostOperations`).
 
-import { recordReplacedCoordinator } from "#core/commands/cluster/restore.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { type DavitError, reasonOf } from "#core/base/errors.ts";
 import { invariant } from "#core/base/invariant.ts";
+import { recordReplacedCoordinator } from "#core/commands/cluster/restore.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
 import type { Change, IssuerKey } from "#core/model/records.ts";
 import { applyChanges, type State } from "#core/model/world.ts";
@@ -17,10 +17,10 @@ import type { LoadedState, Store } from "#ports/store.ts";
 import { reconnectDelayMs } from "#ssh/links/reconnect.ts";
 import { CommitQueue } from "../base/commit-queue.ts";
 import type { Controller } from "../controllers/controller.ts";
-import { Coordinator, type CoordinatorInput } from "./coordinator.ts";
-import { beginEpoch } from "../keys/start-up.ts";
 import { KeyRotationController } from "../keys/key-rotation-controller.ts";
+import { beginEpoch } from "../keys/start-up.ts";
 import { createTrust, createSigners, type AgentAuth } from "../keys/trust.ts";
+import { Coordinator, type CoordinatorInput } from "./coordinator.ts";
 
 /**
  * The coordinator's state after startup. `queue` holds the loaded state and commits changes to it. Each start of the

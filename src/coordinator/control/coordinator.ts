@@ -1,43 +1,43 @@
 // Wires together the commit queue, the controllers and the node sessions. This module makes no decisions itself. Nodes
 // can accept or refuse a coordinator, and their answers are called votes.
 
-import type { CoordinatorPause } from "#core/lease/acceptance.ts";
-import { isLost, isOfflineEdgeNode, nodesWithOutdatedRoutes } from "#core/facts/nodes/nodes.ts";
-import { siteOf } from "#core/facts/nodes/sites.ts";
+import type { UsageView } from "#contract/monitoring/usage.ts";
 import { deepEqual } from "#core/base/canonical.ts";
 import type { ConnectionFailure, DavitError } from "#core/base/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "#core/base/ids.ts";
+import { imagesToKeep } from "#core/commands/images/image-space.ts";
+import { isLost, isOfflineEdgeNode, nodesWithOutdatedRoutes } from "#core/facts/nodes/nodes.ts";
+import { siteOf } from "#core/facts/nodes/sites.ts";
+import type { CoordinatorPause } from "#core/lease/acceptance.ts";
 import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { Change, Node } from "#core/model/records.ts";
+import type { StoredImage } from "#core/model/services/image.ts";
 import type { NodeMetrics, AppliedGenerations, State, World } from "#core/model/world.ts";
 import type { AgentDialer } from "#ports/node-session.ts";
 import type { ConfirmPrimary } from "#ports/pair.ts";
 import { type Adapters, commandContextFactory } from "../base/command-context.ts";
 import type { CommitQueue } from "../base/commit-queue.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
+import { configContentForTasks, AssignmentDocuments } from "../documents/assignment-documents.ts";
 import { RoutesBuilder } from "../documents/routes-documents.ts";
 import { secretValueForTasks } from "../documents/secret-values.ts";
-import { configContentForTasks, AssignmentDocuments } from "../documents/assignment-documents.ts";
+import { isSentAsBlob } from "../images/blob-delivery-controller.ts";
 import type { AgentAuth } from "../keys/trust.ts";
-import { PreviewController } from "../scheduler/preview-controller.ts";
 import { MeshConditionController } from "../monitoring/mesh-condition-controller.ts";
+import { FunctionRuntimeController } from "../scheduler/function-runtime-controller.ts";
 import { OneOffController } from "../scheduler/one-off-controller.ts";
+import { PreviewController } from "../scheduler/preview-controller.ts";
+import { RebalanceController } from "../scheduler/rebalance-controller.ts";
+import { ScaleToZeroController } from "../scheduler/scale-to-zero-controller.ts";
 import { SchedulerController } from "../scheduler/scheduler-controller.ts";
 import { SidecarController } from "../scheduler/sidecar-controller.ts";
-import { FunctionRuntimeController } from "../scheduler/function-runtime-controller.ts";
-import { ScaleToZeroController } from "../scheduler/scale-to-zero-controller.ts";
-import { RebalanceController } from "../scheduler/rebalance-controller.ts";
-import { ShuttingDownNodes } from "../sessions/shutting-down-nodes.ts";
 import { CoordinatorVotes } from "../sessions/coordinator-votes.ts";
 import type { SessionEvents } from "../sessions/node-session.ts";
-import { ReportBatcher } from "../sessions/report-batcher.ts";
 import { PresenceController } from "../sessions/presence-controller.ts";
+import { ReportBatcher } from "../sessions/report-batcher.ts";
 import { SessionsController } from "../sessions/sessions-controller.ts";
 import { type ReconnectPolicy, Sessions, NodeTaskIndex } from "../sessions/sessions.ts";
-import { isSentAsBlob } from "../images/blob-delivery-controller.ts";
-import type { UsageView } from "#contract/monitoring/usage.ts";
-import { imagesToKeep } from "#core/commands/images/image-space.ts";
-import type { StoredImage } from "#core/model/services/image.ts";
+import { ShuttingDownNodes } from "../sessions/shutting-down-nodes.ts";
 
 export type CoordinatorInput = Adapters & {
   readonly queue: CommitQueue;

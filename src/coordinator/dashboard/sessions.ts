@@ -1,19 +1,19 @@
 // Logs browsers in to the dashboard that the ingress serves, with a token or an invitation (a link that works
 // once). Failed logins are rate-limited for each client address, and written to the audit log.
 
-import { clientKeyOf } from "#core/base/ip-address.ts";
 import type { Backend } from "#api/backend/backend.ts";
 import { LoginThrottle } from "#auth/login-throttle.ts";
 import { issueUserToken, UserTokenCache } from "#auth/user-tokens.ts";
-import { truncateAuditEntry, type Command } from "#core/commands/base/command.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { clientKeyOf } from "#core/base/ip-address.ts";
 import {
   endSession,
   findTokenByInvitation,
   findSessionToken,
   startSession,
 } from "#core/commands/access/dashboard-logins.ts";
+import { truncateAuditEntry, type Command } from "#core/commands/base/command.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { DavitError } from "#core/base/errors.ts";
 import type { UserToken } from "#core/model/records.ts";
 import { createSession, type Session, sessionDigest } from "#dashboard/logins.ts";
 import type { Hasher } from "#ports/hasher.ts";

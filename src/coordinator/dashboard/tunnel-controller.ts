@@ -2,13 +2,13 @@
 // to the node's agent, and the tunnel carries the requests to the coordinator over SSH. So the coordinator needs no
 // open port, and need not be a node.
 
-import { INGRESS_LABEL, ingressChoiceOf } from "#core/model/nodes/ingress-label.ts";
 import type { DashboardView } from "#contract/access/dashboard.ts";
-import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
-import { dashboardOf } from "#core/facts/access/dashboard.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { dashboardOf } from "#core/facts/access/dashboard.ts";
+import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import { certificateName } from "#core/model/network/ingress.ts";
+import { INGRESS_LABEL, ingressChoiceOf } from "#core/model/nodes/ingress-label.ts";
 import type { Node } from "#core/model/records.ts";
 import { Tunnel, type TunnelSocket } from "#core/protocol/tunnel.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";

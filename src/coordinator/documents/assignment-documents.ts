@@ -2,19 +2,19 @@
 // sections, each with a hash. Task sections are cached per record. Records are immutable, so an unchanged record yields
 // an unchanged section.
 
+import { nodeAssignment, taskSectionKey, taskAssignment } from "#core/assignments/assignments.ts";
+import { routedVersionOf } from "#core/assignments/readiness-ports.ts";
+import { sentFileFields } from "#core/assignments/sent-files.ts";
+import { stoppingAssignment } from "#core/assignments/stopping-assignment.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import { usedConfigIds } from "#core/facts/services/used-configs.ts";
 import { isOnHoldFor } from "#core/facts/volumes/blocked-volumes.ts";
 import { otherCopiesOf } from "#core/facts/volumes/other-copies.ts";
-import { usedConfigIds } from "#core/facts/services/used-configs.ts";
-import type { NodeId } from "#core/base/ids.ts";
-import type { ServiceVersion, Task } from "#core/model/records.ts";
 import type { LoginsAssignment, Assignments, AssignmentSection } from "#core/model/assignments.ts";
-import { findCluster, type State, versionKey } from "#core/model/world.ts";
-import { routedVersionOf } from "#core/assignments/readiness-ports.ts";
-import { stoppingAssignment } from "#core/assignments/stopping-assignment.ts";
-import { nodeAssignment, taskSectionKey, taskAssignment } from "#core/assignments/assignments.ts";
-import type { Hasher } from "#ports/hasher.ts";
+import type { ServiceVersion, Task } from "#core/model/records.ts";
 import { sentPartsOf } from "#core/model/volumes/sent-files.ts";
-import { sentFileFields } from "#core/assignments/sent-files.ts";
+import { findCluster, type State, versionKey } from "#core/model/world.ts";
+import type { Hasher } from "#ports/hasher.ts";
 
 type Section = Assignments["sections"][string];
 /** The sections of one node by key. An object with so many different keys would be much slower to build. */

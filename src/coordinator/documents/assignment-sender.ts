@@ -3,18 +3,18 @@
 // agent has stored the previous one. Assignments consist of sections, such as one task. A delta adds, replaces or drops
 // whole sections.
 
-import { type DocumentVersion, compareDocumentVersions } from "#core/model/nodes/document-version.ts";
+import { nextAssignmentsPart, type SizedSection } from "#core/assignments/assignment-parts.ts";
 import type { TaskId } from "#core/base/ids.ts";
-import type { TaskStatus } from "#core/model/records.ts";
+import { describeSize, jsonBytes } from "#core/base/sizes.ts";
 import type { Assignments } from "#core/model/assignments.ts";
+import { type DocumentVersion, compareDocumentVersions } from "#core/model/nodes/document-version.ts";
+import type { TaskStatus } from "#core/model/records.ts";
 import {
   MAX_SECTION_BYTES,
   MAX_UNCONFIRMED_ASSIGNMENT_BYTES,
   type Welcome,
   type AssignmentsFrame,
 } from "#core/protocol/frames.ts";
-import { describeSize, jsonBytes } from "#core/base/sizes.ts";
-import { nextAssignmentsPart, type SizedSection } from "#core/assignments/assignment-parts.ts";
 import type { Log } from "#ports/log.ts";
 import type { AssignmentSections } from "./assignment-documents.ts";
 

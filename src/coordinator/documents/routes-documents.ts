@@ -2,15 +2,15 @@
 // a hash. A section is rebuilt only if its records have changed, so changing one service of a thousand rebuilds only
 // that service's sections.
 
+import { asId, type NodeId, type ServiceId, type TaskId } from "#core/base/ids.ts";
+import { describeSize, jsonBytes } from "#core/base/sizes.ts";
+import { DASHBOARD_SERVICE_ID, dashboardOf } from "#core/facts/access/dashboard.ts";
 import { isStoredAsLost } from "#core/facts/nodes/nodes.ts";
 import { isEdgeNode, siteOf } from "#core/facts/nodes/sites.ts";
-import { DASHBOARD_SERVICE_ID, dashboardOf } from "#core/facts/access/dashboard.ts";
-import { asId, type NodeId, type ServiceId, type TaskId } from "#core/base/ids.ts";
-import type { Change, Node, Task } from "#core/model/records.ts";
 import type { IngressRoutes, Routes, RoutesSection } from "#core/model/network/routes.ts";
+import type { Change, Node, Task } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import { MAX_SECTION_BYTES } from "#core/protocol/frames.ts";
-import { describeSize, jsonBytes } from "#core/base/sizes.ts";
 import {
   MESH_SECTION_KEY,
   buildMeshSection,

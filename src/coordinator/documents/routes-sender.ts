@@ -2,8 +2,8 @@
 // applied. Each update is split into parts. Only one update is in flight at a time. Later commits are merged into the
 // next update, so a slow connection builds no backlog.
 
-import { type DocumentVersion, compareDocumentVersions } from "#core/model/nodes/document-version.ts";
 import type { Routes } from "#core/model/network/routes.ts";
+import { type DocumentVersion, compareDocumentVersions } from "#core/model/nodes/document-version.ts";
 import type { AppliedFrame, RoutesFrame, Welcome } from "#core/protocol/frames.ts";
 import type { AgentRoutes, RoutesEncoding, RoutesUpdate, RoutesUpdateCache } from "./routes-updates.ts";
 

@@ -1,8 +1,8 @@
 // Turns the difference between two versions of the routes (the network configuration) into frames. Most nodes have the
 // same version and need the same next one, so each update is computed and encoded once for all of them.
 
-import type { DocumentVersion } from "#core/model/nodes/document-version.ts";
 import { isSecretSection, type Routes, type RoutesDelta } from "#core/model/network/routes.ts";
+import type { DocumentVersion } from "#core/model/nodes/document-version.ts";
 import { encodeSection } from "#core/protocol/codec.ts";
 import { ROUTES_PART_BYTES, type RoutesFrame, type Welcome } from "#core/protocol/frames.ts";
 import { describeChanges, type KnownSections } from "#core/routes/routes-changes.ts";

@@ -3,11 +3,14 @@
 // SSH connection for bulk data, which runs at the network's full speed. A node also fetches its configs over its slower
 // control stream (24 KiB for each round trip), and uses the copy that arrives first. An edge node gets only the blob.
 
-import { usedConfigIds } from "#core/facts/services/used-configs.ts";
+import { volumesOf } from "#core/assignments/assignments.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import { leaseMsOf } from "#core/facts/nodes/sites.ts";
+import { usedConfigIds } from "#core/facts/services/used-configs.ts";
 import { nodeSupports } from "#core/model/features.ts";
-import { digestHex, type ImageBlob } from "#core/model/services/image.ts";
+import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { Node } from "#core/model/records.ts";
+import { digestHex, type ImageBlob } from "#core/model/services/image.ts";
 import { storedFoldersOf } from "#core/model/volumes/stored-folder.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 import type { BlobStore } from "#images/blob-store.ts";
@@ -17,9 +20,6 @@ import type { AgentClient } from "../agent-client/client.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { blobsAtOnce, sendBlob } from "./send-blob.ts";
-import { leaseMsOf } from "#core/facts/nodes/sites.ts";
-import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
-import { volumesOf } from "#core/assignments/assignments.ts";
 
 const IDLE_INTERVAL_MS = 60_000;
 /**

@@ -3,10 +3,10 @@
 // task is replaced. If the containers run different images, or no registry has the image, the version stays without a
 // digest.
 
+import { reasonOf } from "#core/base/errors.ts";
 import { adoptImageDigest, shouldResolveTag } from "#core/commands/images/image-digests.ts";
 import { currentVersion } from "#core/facts/services/current-version.ts";
 import { type RunningContainer, runningContainersByService } from "#core/facts/services/running-containers.ts";
-import { reasonOf } from "#core/base/errors.ts";
 import type { ServiceVersion } from "#core/model/records.ts";
 import type { AgentCalls } from "../agent-client/agent-calls.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";

@@ -2,8 +2,8 @@
 // layers from the coordinator's disk.
 
 import { pruneUnusedImages } from "#core/commands/images/images.ts";
-import { deleteUnusedLayers } from "#images/unused-layers.ts";
 import type { BlobStore } from "#images/blob-store.ts";
+import { deleteUnusedLayers } from "#images/unused-layers.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 const CLEANUP_INTERVAL_MS = 60_000;

@@ -1,21 +1,21 @@
 // Sends requests to agents about stored images (images that were pushed to the coordinator instead of a registry). The
 // requests use the SSH connection that is reserved for bulk data.
 
-import { blobsOf, type StoredImage } from "#core/model/services/image.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import type { Node } from "#core/model/records.ts";
+import { blobsOf, type StoredImage } from "#core/model/services/image.ts";
 import type {
   CheckImageRequest,
   PruneImagesResponse,
   PruneImagesRequest,
   CheckImageResponse,
 } from "#core/protocol/image-calls.ts";
+import type { BlobStore } from "#images/blob-store.ts";
 import { type ByteStream, forEachConcurrently, gzipped } from "#images/streams.ts";
 import { writeArchive } from "#images/write-archive.ts";
 import type { AgentClient } from "../agent-client/client.ts";
-import { isEdgeNode } from "#core/facts/nodes/sites.ts";
-import type { BlobStore } from "#images/blob-store.ts";
 import { blobsAtOnce, sendBlob } from "./send-blob.ts";
-import { DavitError } from "#core/base/errors.ts";
 
 /** The gzip level. It is low because the coordinator compresses the image again for each node. */
 const GZIP_LEVEL = 2;

@@ -2,11 +2,13 @@
 // node the list of images to keep. All work is derived from the cluster state, so after a restart or a lost connection
 // a step is simply repeated.
 
-import { imageReferencesToKeep } from "#core/commands/images/images.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import { imageReferencesToKeep } from "#core/commands/images/images.ts";
+import { leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { nodeSupports } from "#core/model/features.ts";
-import { isClusterImage, pushOf } from "#core/model/services/image.ts";
+import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { Node } from "#core/model/records.ts";
+import { isClusterImage, pushOf } from "#core/model/services/image.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 import type { PruneImagesRequest } from "#core/protocol/image-calls.ts";
 import type { BlobStore } from "#images/blob-store.ts";
@@ -14,8 +16,6 @@ import { hasAllBlobs } from "#images/config.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import type { ImageClient } from "./image-client.ts";
-import { leaseMsOf } from "#core/facts/nodes/sites.ts";
-import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 
 /** Time between runs while no image is needed. This limits the delay before a reconnected node is noticed. */
 const IDLE_INTERVAL_MS = 60_000;

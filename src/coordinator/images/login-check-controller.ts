@@ -1,9 +1,9 @@
 // Lets nodes try the registry logins regularly, and records a refusal, which `davit status` shows. Otherwise an expired
 // login would show only in a failover, when a node needs an image. The coordinator itself may not reach the registries.
 
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { recordLoginCheck } from "#core/commands/access/registries.ts";
 import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { World } from "#core/model/world.ts";
 import type { CheckLoginRequest, LoginCheck } from "#core/protocol/image-calls.ts";
 import type { AgentCalls } from "../agent-client/agent-calls.ts";

@@ -1,14 +1,14 @@
 // Sends the rest of a blob to a node. An edge node gets it in pieces, one request after the other. SSH would otherwise
 // queue megabytes for its slow link, and logs, exec and small blobs would wait behind them.
 
+import { DavitError } from "#core/base/errors.ts";
 import { isEdgeNode } from "#core/facts/nodes/sites.ts";
-import type { ImageBlob } from "#core/model/services/image.ts";
 import type { Node } from "#core/model/records.ts";
+import type { ImageBlob } from "#core/model/services/image.ts";
 import type { PutBlobQuery } from "#core/protocol/image-calls.ts";
 import { type ByteStream, gzipped } from "#images/streams.ts";
 import { PIECE_BYTES } from "#ssh/install/binary-pieces.ts";
 import type { AgentClient } from "../agent-client/client.ts";
-import { DavitError } from "#core/base/errors.ts";
 
 /** On a fast link, a high level would cost more time than it saves, because each node's copy is compressed anew. */
 const GZIP_LEVEL = { main: 2, edge: 6 } as const;

@@ -1,8 +1,8 @@
 // Loads the recovery key, which encrypts the coordinator's backups on the nodes, or creates it if the cluster has none
 // yet. The recovery key is stored in the database, encrypted with `secretKey`.
 
-import { newRecoveryKey } from "#auth/recovery-key.ts";
 import { encrypt, decrypt } from "#auth/encryption.ts";
+import { newRecoveryKey } from "#auth/recovery-key.ts";
 import type { Random } from "#ports/random.ts";
 import type { LoadedState, Store } from "#ports/store.ts";
 

@@ -2,8 +2,8 @@
 // appended to the list of all runs (the epoch history). The first start also creates the cluster record, the signing key
 // and the SSH key.
 
-import { createIssuerKey } from "#auth/keys.ts";
 import { encrypt } from "#auth/encryption.ts";
+import { createIssuerKey } from "#auth/keys.ts";
 import { createSigner } from "#auth/signer.ts";
 import { ID_BYTES, idFromBytes } from "#core/base/ids.ts";
 import type { EpochHistory } from "#core/model/nodes/lease.ts";

@@ -1,8 +1,8 @@
 // Writes denied requests to the audit log. They are aggregated in memory and written every few seconds, so
 // ten thousand denied requests from one client cause one entry and almost no disk load.
 
-import type { AuditDraft } from "#core/model/records.ts";
 import { addDeniedRequest, type DeniedRequestsByActor } from "#core/facts/access/denied-requests.ts";
+import type { AuditDraft } from "#core/model/records.ts";
 import type { Store } from "#ports/store.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 

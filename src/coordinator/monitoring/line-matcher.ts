@@ -6,9 +6,9 @@ import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import type { LineMatcher } from "#api/backend/backend.ts";
-import { compilePattern, MATCH_TIMEOUT_MS, SLOW_PATTERN_REASON } from "#core/logs/line-filter.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import { compilePattern, MATCH_TIMEOUT_MS, SLOW_PATTERN_REASON } from "#core/logs/line-filter.ts";
 import type { Clock } from "#ports/clock.ts";
 
 /** One line of the child's input. The child responds with one line: a JSON list with a boolean for each text. */

@@ -1,9 +1,9 @@
 // Sets and clears the node condition `mesh`, which means that the network between nodes does not work. Agents report
 // which peers they cannot reach, but only the coordinator knows whether those peers are up.
 
+import type { NodeId } from "#core/base/ids.ts";
 import { findMeshFaults } from "#core/mesh/mesh-faults.ts";
 import { type ConditionState, observeCondition } from "#core/model/nodes/condition-state.ts";
-import type { NodeId } from "#core/base/ids.ts";
 import type { NodeStatus } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { CommitRequest } from "../base/commit-queue.ts";

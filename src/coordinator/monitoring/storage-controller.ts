@@ -3,8 +3,8 @@
 // because an idle cluster may have nothing else to write. While there is room, the controller refills the disk reserve:
 // files that occupy space, so that davit can free that space when the disk is full.
 
-import { RESERVE_BYTES } from "#core/facts/cluster/reserve-use.ts";
 import { DiskFullError } from "#core/base/errors.ts";
+import { RESERVE_BYTES } from "#core/facts/cluster/reserve-use.ts";
 import type { StorageStatus } from "#core/problems/coordinator.ts";
 import type { DiskSpace } from "#core/problems/disks.ts";
 import type { DiskReserve } from "#disk/reserve.ts";

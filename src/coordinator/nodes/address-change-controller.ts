@@ -4,8 +4,8 @@
 // controller does not change the address itself, because the new address may be temporary.
 
 import { isIPv4 } from "node:net";
-import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import type { Node } from "#core/model/records.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { formatAddress } from "#ssh/base/target.ts";

@@ -10,8 +10,8 @@ import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
-import type { Architecture } from "#ssh/preflight/architecture.ts";
 import { gzipParts, hashOfFile, type CompressibleBinary } from "#ssh/install/binary.ts";
+import type { Architecture } from "#ssh/preflight/architecture.ts";
 
 /**
  * Returns the agent binary for an architecture. With `usePreviousVersion`, returns the version that the coordinator ran

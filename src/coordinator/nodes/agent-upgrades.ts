@@ -2,18 +2,18 @@
 // ready again. Upgrades of the same node take turns. The caller chooses the nodes and their order.
 
 import type { JoinProgress, NodeUpgradeRequest } from "#contract/nodes/nodes.ts";
-import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import type { Node } from "#core/model/records.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
-import { openNodeAsRoot, updateAgent } from "#ssh/install/update-agent.ts";
-import type { DialPolicy } from "#ssh/connection/dial-policy.ts";
 import { AGENT_BINARY, AGENT_UNIT_NAME } from "#ssh/base/paths.ts";
+import type { DialPolicy } from "#ssh/connection/dial-policy.ts";
+import { openNodeAsRoot, updateAgent } from "#ssh/install/update-agent.ts";
+import { timeoutFor } from "../agent-client/client.ts";
 import type { Coordinator } from "../control/coordinator.ts";
 import type { AgentBinaryProvider } from "./agent-binary.ts";
-import { timeoutFor } from "../agent-client/client.ts";
 
 /**
  * How long to wait for a node to become ready after an upgrade. The new agent must adopt the running containers and

@@ -5,10 +5,10 @@
 import { reasonOf } from "#core/base/errors.ts";
 import type { RemovedNode } from "#core/model/nodes/host-leftovers.ts";
 import type { AgentFrame } from "#core/protocol/frames.ts";
+import type { Clock } from "#ports/clock.ts";
+import { permanentLoginFailure } from "#ssh/connection/permanent-login-failures.ts";
 import { uninstallFromHost } from "#ssh/install/remove-host.ts";
 import type { NodeLinks } from "#ssh/links/node-links.ts";
-import { permanentLoginFailure } from "#ssh/connection/permanent-login-failures.ts";
-import type { Clock } from "#ports/clock.ts";
 import type { ControllerContext } from "../controllers/controller.ts";
 import { type CleanupResult, HostCleanupController } from "./host-cleanup-controller.ts";
 

@@ -3,16 +3,16 @@
 
 import { isIP } from "node:net";
 import { z } from "@hono/zod-openapi";
-import { hasUnreportedVolumes } from "#core/commands/nodes/add-node.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import { invariant } from "#core/base/invariant.ts";
 import { type CommandContext, withAudit } from "#core/commands/base/command.ts";
+import { hasUnreportedVolumes } from "#core/commands/nodes/add-node.ts";
 import { requestEdgeUpgrade } from "#core/commands/nodes/edge-upgrades.ts";
 import { admitDevice, checkDevice, openInvitationsOf } from "#core/commands/nodes/invitations.ts";
 import { volumesOnRemovedNodes } from "#core/commands/nodes/node-data.ts";
 import { clusterOf, nodesAtSameAddress } from "#core/facts/nodes/nodes.ts";
 import { gatewaysOf } from "#core/facts/nodes/sites.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
-import type { NodeId } from "#core/base/ids.ts";
-import { invariant } from "#core/base/invariant.ts";
 import type { NodeInvitation } from "#core/model/nodes/node-invitation.ts";
 import { DEFAULT_MESH_PORT } from "#core/model/records.ts";
 import { buildMeshSection } from "#core/routes/cluster-routes.ts";

@@ -2,10 +2,10 @@
 // gets its upgrade when it is back. The nodes of a site share one link, so they are upgraded one after the other.
 
 import type { JoinProgress } from "#contract/nodes/nodes.ts";
-import type { CommandContext } from "#core/commands/base/command.ts";
-import { endEdgeUpgrade } from "#core/commands/nodes/edge-upgrades.ts";
 import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import type { CommandContext } from "#core/commands/base/command.ts";
+import { endEdgeUpgrade } from "#core/commands/nodes/edge-upgrades.ts";
 import type { Node } from "#core/model/records.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";

@@ -2,9 +2,9 @@
 // run again after the next boot. Retries with backoff for CLEANUP_TIMEOUT_MS, then gives up with an event. Also deletes
 // the records of removed nodes once nothing refers to them.
 
-import { isRemovedNodeNeeded } from "#core/commands/nodes/node-data.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { isRemovedNodeNeeded } from "#core/commands/nodes/node-data.ts";
 import type { RemovedNode } from "#core/model/nodes/host-leftovers.ts";
 import type { EventDraft } from "#core/model/records.ts";
 import type { PermanentLoginFailure } from "#ssh/connection/permanent-login-failures.ts";

@@ -3,16 +3,16 @@
 
 import { Duplex } from "node:stream";
 import type { InvitationRequest, InvitationView } from "#contract/nodes/nodes.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import { type CommandContext, withAudit } from "#core/commands/base/command.ts";
 import { inviteNode, openInvitationsOf } from "#core/commands/nodes/invitations.ts";
 import { gatewaysOf } from "#core/facts/nodes/sites.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
-import type { NodeId } from "#core/base/ids.ts";
 import type { Node } from "#core/model/records.ts";
 import { Tunnel, type TunnelSocket } from "#core/protocol/tunnel.ts";
 import type { Random } from "#ports/random.ts";
-import { FORWARDING_HINT } from "#ssh/links/gateway-links.ts";
 import { encodeToken, loginKeyOf, SECRET_BYTES } from "#ssh/invitation/token.ts";
+import { FORWARDING_HINT } from "#ssh/links/gateway-links.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 

@@ -5,6 +5,11 @@
 import { isIP } from "node:net";
 import type { JoiningHost } from "#api/backend/backend.ts";
 import type { JoinProgress, JoinRequest } from "#contract/nodes/nodes.ts";
+import { deepEqual } from "#core/base/canonical.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { asId, ID_BYTES, idFromBytes, type NodeId } from "#core/base/ids.ts";
+import { withBrackets } from "#core/base/ip-address.ts";
+import type { Command, CommandContext } from "#core/commands/base/command.ts";
 import {
   type AddedNode,
   addNode,
@@ -16,28 +21,23 @@ import {
   type NewNode,
 } from "#core/commands/nodes/add-node.ts";
 import { volumesOnRemovedNodes } from "#core/commands/nodes/node-data.ts";
-import { JOINED } from "#core/facts/services/legacy-texts.ts";
+import { updateNode } from "#core/commands/nodes/nodes.ts";
 import { clusterOf, hasIpv6Endpoint, nodesAtSameAddress } from "#core/facts/nodes/nodes.ts";
 import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
-import { DavitError } from "#core/base/errors.ts";
-import { asId, ID_BYTES, idFromBytes, type NodeId } from "#core/base/ids.ts";
+import { JOINED } from "#core/facts/services/legacy-texts.ts";
 import { type AuditDraft, DEFAULT_MESH_PORT, type Node } from "#core/model/records.ts";
-import { withBrackets } from "#core/base/ip-address.ts";
 import type { State } from "#core/model/world.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Random } from "#ports/random.ts";
-import { joinHost, type JoinInput, type JoinOutcome } from "#ssh/install/join-host.ts";
 import type { DialPolicy } from "#ssh/connection/dial-policy.ts";
-import type { CommitQueue } from "../base/commit-queue.ts";
-import type { AgentBinaryProvider } from "./agent-binary.ts";
-import { ActiveJoins } from "./active-joins.ts";
-import type { Command, CommandContext } from "#core/commands/base/command.ts";
-import { updateNode } from "#core/commands/nodes/nodes.ts";
-import { deepEqual } from "#core/base/canonical.ts";
+import { joinHost, type JoinInput, type JoinOutcome } from "#ssh/install/join-host.ts";
 import { fingerprintOfKeyLine } from "#ssh/keys/host-keys.ts";
-import type { Coordinator } from "../control/coordinator.ts";
-import { type MeshWaitInput, waitForMesh } from "./wait-for-mesh.ts";
 import type { NodeLinks } from "#ssh/links/node-links.ts";
+import type { CommitQueue } from "../base/commit-queue.ts";
+import type { Coordinator } from "../control/coordinator.ts";
+import { ActiveJoins } from "./active-joins.ts";
+import type { AgentBinaryProvider } from "./agent-binary.ts";
+import { type MeshWaitInput, waitForMesh } from "./wait-for-mesh.ts";
 
 /**
  * Timeout from committing the node record to the first heartbeat. The agent has already responded, so only the session

@@ -2,12 +2,12 @@
 // no node needs any more.
 
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import type { Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
+import { formatTarget } from "#ssh/base/target.ts";
 import { fingerprintOfKeyLine } from "#ssh/keys/host-keys.ts";
 import type { NodeLinks } from "#ssh/links/node-links.ts";
-import { formatTarget } from "#ssh/base/target.ts";
-import type { NodeId } from "#core/base/ids.ts";
 
 export type AccessLinks = Pick<NodeLinks, "readHostKeys" | "revokeKeyOnJumpHost">;
 

@@ -2,11 +2,13 @@
 
 import type { Backend, NodeRemovalOptions } from "#api/backend/backend.ts";
 import type { JoinProgress } from "#contract/nodes/nodes.ts";
-import { checkNodeRemoval } from "#core/commands/nodes/check-node-removal.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import type { CommandContext } from "#core/commands/base/command.ts";
+import { checkNodeRemoval } from "#core/commands/nodes/check-node-removal.ts";
 import { checkGatewayIsNotNeeded } from "#core/commands/nodes/edge-settings.ts";
-import { removeNode, updateNode } from "#core/commands/nodes/nodes.ts";
 import type { NodeRemoval } from "#core/commands/nodes/node-data.ts";
+import { removeNode, updateNode } from "#core/commands/nodes/nodes.ts";
 import { engineDownCondition, nodesAtSameAddress } from "#core/facts/nodes/nodes.ts";
 import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import {
@@ -16,14 +18,12 @@ import {
   leasedTasks,
 } from "#core/facts/services/tasks.ts";
 import { mountsVolume } from "#core/facts/volumes/volume-users.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
-import type { NodeId } from "#core/base/ids.ts";
 import type { Node, Volume } from "#core/model/records.ts";
 import type { State, World } from "#core/model/world.ts";
-import { REMOVAL_SCRIPT_FILE } from "#ssh/host-files/removal.ts";
-import { uninstallFromHost } from "#ssh/install/remove-host.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
+import { REMOVAL_SCRIPT_FILE } from "#ssh/host-files/removal.ts";
+import { uninstallFromHost } from "#ssh/install/remove-host.ts";
 import type { CommitQueue } from "../base/commit-queue.ts";
 import type { Coordinator } from "../control/coordinator.ts";
 import type { NodeJoiner } from "./join.ts";

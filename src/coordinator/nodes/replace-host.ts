@@ -3,12 +3,12 @@
 
 import type { Backend } from "#api/backend/backend.ts";
 import type { JoinProgress, JoinRequest } from "#contract/nodes/nodes.ts";
-import { replaceNode } from "#core/commands/nodes/replace-node.ts";
-import { findByNameOrId } from "#core/commands/base/resolve.ts";
-import { isLost } from "#core/facts/nodes/nodes.ts";
 import { deepEqual } from "#core/base/canonical.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { findByNameOrId } from "#core/commands/base/resolve.ts";
+import { replaceNode } from "#core/commands/nodes/replace-node.ts";
+import { isLost } from "#core/facts/nodes/nodes.ts";
 import type { Node } from "#core/model/records.ts";
 import { formatAddress } from "#ssh/base/target.ts";
 import type { NodeJoiner, Replacement } from "./join.ts";

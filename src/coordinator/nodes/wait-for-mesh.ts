@@ -1,8 +1,8 @@
 // Waits until a new node exchanges packets with the other nodes. Each node sets up its end of the mesh at its own time,
 // and WireGuard repeats a handshake that came too early only after 5 s. Until then, connections between them hang.
 
-import { evaluatePeer } from "#core/mesh/evaluate-peer.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import { evaluatePeer } from "#core/mesh/evaluate-peer.ts";
 import type { Node } from "#core/model/records.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { AgentCalls } from "../agent-client/agent-calls.ts";

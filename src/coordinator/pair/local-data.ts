@@ -3,9 +3,9 @@
 
 import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "#core/base/ids.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { Node } from "#core/model/records.ts";
-import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { State } from "#core/model/world.ts";
 import type { DiskState } from "#core/pair/messages.ts";
 import { type DatabaseHead, DISK_STALL_TIMEOUT_MS, isSamePairRecord, type PairRecord } from "#core/pair/pair-record.ts";

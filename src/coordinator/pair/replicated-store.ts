@@ -2,8 +2,8 @@
 // the standby may take over, no call resolves before the standby has the data. The in-memory state, agents and clients
 // therefore never see a write that a takeover could undo.
 
-import type { StoredImage } from "#core/model/services/image.ts";
 import type { Change } from "#core/model/records.ts";
+import type { StoredImage } from "#core/model/services/image.ts";
 import type { State } from "#core/model/world.ts";
 import type { Store } from "#ports/store.ts";
 import type { LocalData } from "./local-data.ts";

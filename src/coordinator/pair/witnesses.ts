@@ -3,10 +3,10 @@
 // other nodes rarely, unless a new witness is needed. A vote is a single-use token that is stored on the witness. The
 // coordinator that takes it first may continue alone.
 
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import { type PairRecord, type Vote, WITNESS_TIMEOUT_MS } from "#core/pair/pair-record.ts";
 import type { PairProblemCause } from "#core/pair/status.ts";
 import type { StoredVote, VoteAction } from "#core/pair/vote-store.ts";

@@ -1,15 +1,15 @@
 // Reads a node's stored state from its agent's files, if the agent is too old to report it. This needs root on the
 // node, so it uses the user's own SSH keys.
 
+import type { Assignments } from "#core/model/assignments.ts";
+import type { Routes } from "#core/model/network/routes.ts";
 import type { NodeStateReport } from "#core/model/node-state-report.ts";
 import type { Epoch } from "#core/model/nodes/lease.ts";
 import type { Node } from "#core/model/records.ts";
-import type { Routes } from "#core/model/network/routes.ts";
-import type { Assignments } from "#core/model/assignments.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
-import { openNodeAsRoot } from "#ssh/install/update-agent.ts";
-import { resolveTarget } from "#ssh/config/resolve.ts";
 import { STATE_DIR } from "#ssh/base/paths.ts";
+import { resolveTarget } from "#ssh/config/resolve.ts";
+import { openNodeAsRoot } from "#ssh/install/update-agent.ts";
 import type { SshConnections } from "../agent-client/ssh-connections.ts";
 
 /**

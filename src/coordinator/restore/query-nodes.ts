@@ -1,10 +1,10 @@
 // Queries nodes for their stored state without becoming their coordinator. A query can use the keys from a backup, as
 // long as the node still trusts one of those keys.
 
-import { isEdgeNode, leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
+import { isEdgeNode, leaseMsOf } from "#core/facts/nodes/sites.ts";
 import type { NodeStateReport } from "#core/model/node-state-report.ts";
+import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { Node } from "#core/model/records.ts";
 import type { AgentFrame } from "#core/protocol/frames.ts";
 import { STATE_REPORT_NAMES } from "#core/protocol/wire-names.ts";

@@ -4,14 +4,14 @@
 
 import { mkdirSync, readdirSync, rmdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { decryptStateBackup } from "#auth/recovery-key.ts";
 import { decrypt } from "#auth/encryption.ts";
+import { decryptStateBackup } from "#auth/recovery-key.ts";
 import { createVerifier } from "#auth/verifier.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId } from "#core/base/ids.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { isEdgeNode, mainSiteNodes } from "#core/facts/nodes/sites.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeStateReport } from "#core/model/node-state-report.ts";
-import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId } from "#core/base/ids.ts";
 import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { State } from "#core/model/world.ts";
 import { type Adoption, adoptRunningTasks } from "#core/restore/adopt.ts";
@@ -25,13 +25,13 @@ import type { PairMemberStore } from "#ports/pair.ts";
 import type { Random } from "#ports/random.ts";
 import type { PreparedRestore, Restorer, RestoreRequest, UnpackedBackup } from "#ports/restorer.ts";
 import type { LoadedState } from "#ports/store.ts";
-import { signerFactory } from "../keys/start-up.ts";
 import { loadSecretKey, writePrivateFile } from "../keys/secret-key.ts";
+import { signerFactory } from "../keys/start-up.ts";
 import { createTrust, createSigners } from "../keys/trust.ts";
-import { prepareStandbyData } from "../pair/hosts/standby-data.ts";
 import { preparePairRecordUpdate } from "../pair/hosts/restored-pair-record.ts";
-import { queryNodes, type NodeQueryResult, type NodeQueryInput } from "./query-nodes.ts";
+import { prepareStandbyData } from "../pair/hosts/standby-data.ts";
 import { previewOf } from "./preview.ts";
+import { queryNodes, type NodeQueryResult, type NodeQueryInput } from "./query-nodes.ts";
 
 /** The subdirectory of the data directory in which a backup is unpacked. */
 const STAGING_DIR = "restoring";

@@ -12,10 +12,10 @@ import {
   trackObstacle,
 } from "#core/autoscale/obstacles.ts";
 import { type AutoscaledService, autoscaledServices, scalingFactsOf } from "#core/autoscale/scaling-facts.ts";
-import { applyScalingChanges, changesService, type ScalingChange } from "#core/commands/services/autoscaling.ts";
 import type { NodeId, ServiceId } from "#core/base/ids.ts";
-import type { Node, Task } from "#core/model/records.ts";
+import { applyScalingChanges, changesService, type ScalingChange } from "#core/commands/services/autoscaling.ts";
 import type { UsageReading } from "#core/model/nodes/usage-counters.ts";
+import type { Node, Task } from "#core/model/records.ts";
 import type { World } from "#core/model/world.ts";
 import { canComputeRates, type NodeSample } from "#core/usage/usage-view.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";

@@ -4,9 +4,9 @@
 
 import { backoffMs } from "#core/base/backoff.ts";
 import type { ServiceId } from "#core/base/ids.ts";
-import type { Service } from "#core/model/records.ts";
 import { spreadServiceTasks } from "#core/commands/services/rebalance.ts";
 import { formatRoundedDuration } from "#core/facts/services/rollouts.ts";
+import type { Service } from "#core/model/records.ts";
 import { areTasksMoving, separatedServices, singleNodeServices } from "#core/place/rebalance.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 

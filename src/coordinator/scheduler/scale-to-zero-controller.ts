@@ -1,6 +1,8 @@
 // Scales idle services to zero, and scales them up again ("wakes" them) when they receive traffic. The time of each
 // service's last activity is kept only in memory, so a coordinator restart resets all idle timers.
 
+import { reasonOf } from "#core/base/errors.ts";
+import type { NodeId, ServiceId } from "#core/base/ids.ts";
 import {
   scaleDownIdle,
   canScaleDown,
@@ -8,8 +10,6 @@ import {
   servicesToWake,
   wakeServices,
 } from "#core/commands/services/idle-scaling.ts";
-import { reasonOf } from "#core/base/errors.ts";
-import type { NodeId, ServiceId } from "#core/base/ids.ts";
 import type { ActivityFrame } from "#core/protocol/frames.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 

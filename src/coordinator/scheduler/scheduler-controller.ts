@@ -3,20 +3,20 @@
 // time. If a step is due at a later time, the controller wakes up at exactly that time. The planner skips services that
 // a cache lists as up to date, except for a periodic recheck.
 
-import { DraftState } from "#core/model/draft-state.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import { batchIdSourceFrom, idFromBytes, ID_BYTES } from "#core/base/ids.ts";
-import type { NextRunTime } from "#core/model/services/job.ts";
+import { relocateConfiguration } from "#core/commands/volumes/relocate-configuration.ts";
+import { DraftState } from "#core/model/draft-state.ts";
 import type { Change, EventDraft } from "#core/model/records.ts";
+import type { NextRunTime } from "#core/model/services/job.ts";
 import type { State } from "#core/model/world.ts";
+import { describeStep, stepToEvent } from "#core/plan/describe-step.ts";
 import { type Plan, plan } from "#core/plan/plan.ts";
 import { stepToChanges, type Step } from "#core/plan/tasks/step.ts";
-import { describeStep, stepToEvent } from "#core/plan/describe-step.ts";
 import { recordUsedCopies } from "#core/volumes/used-copies.ts";
 import type { Random } from "#ports/random.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { UpToDateServices } from "./up-to-date-services.ts";
-import { relocateConfiguration } from "#core/commands/volumes/relocate-configuration.ts";
 
 /**
  * Maximum number of planner passes per commit. Each pass sees the result of the previous pass. Exceeding the limit

@@ -2,8 +2,8 @@
 // that plan have not changed since. A needless plan is cheap, but a wrongly skipped plan leaves work undone. The cache
 // is therefore cleared after any change with unknown effects. Every service is also rechecked periodically.
 
-import { mainServiceOf } from "#core/facts/services/sidecars.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { mainServiceOf } from "#core/facts/services/sidecars.ts";
 import type { Change, Task } from "#core/model/records.ts";
 import type { Presence, State, World } from "#core/model/world.ts";
 import type { UpToDateService } from "#core/plan/plan.ts";

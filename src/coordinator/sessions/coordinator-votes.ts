@@ -3,12 +3,12 @@
 // coordinator exits. While the vote is undecided, the coordinator keeps no session with a node open, so nothing is
 // sent, replaced or deleted based on possibly stale data.
 
-import { type Acceptance, type CoordinatorPause, type NodeVote, evaluateAcceptance } from "#core/lease/acceptance.ts";
-import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { supports } from "#core/model/features.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { isEdgeNode } from "#core/facts/nodes/sites.ts";
+import { type Acceptance, type CoordinatorPause, type NodeVote, evaluateAcceptance } from "#core/lease/acceptance.ts";
 import { STATE_BACKUPS_FOLDER } from "#core/model/cluster/state-backup.ts";
+import { supports } from "#core/model/features.ts";
 import type { Log } from "#ports/log.ts";
 import { STATE_DIR } from "#ssh/base/paths.ts";
 import type { CommitQueue } from "../base/commit-queue.ts";

@@ -3,10 +3,11 @@
 // tasks). It also sends the node its assignments (tasks to run) and routes (network configuration). The agent's reports
 // are passed to the `SessionEvents` callbacks.
 
-import { isEdgeNode, leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { supports } from "#core/model/features.ts";
 import type { NodeId, TaskId } from "#core/base/ids.ts";
+import { jsonBytes } from "#core/base/sizes.ts";
+import { isEdgeNode, leaseMsOf } from "#core/facts/nodes/sites.ts";
+import { supports } from "#core/model/features.ts";
 import { EDGE_OVERDUE_MS, type EpochHistory } from "#core/model/nodes/lease.ts";
 import type { Node, TaskStatus } from "#core/model/records.ts";
 import type { AppliedGenerations } from "#core/model/world.ts";
@@ -23,15 +24,14 @@ import {
   type ConfigRequest,
   type Welcome,
 } from "#core/protocol/frames.ts";
-import { jsonBytes } from "#core/base/sizes.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { ControlStream } from "#ports/node-session.ts";
 import type { ConfirmPrimary } from "#ports/pair.ts";
-import { type RoutesSnapshot, RoutesSender } from "../documents/routes-sender.ts";
-import type { RoutesUpdateCache } from "../documents/routes-updates.ts";
 import type { AssignmentSections } from "../documents/assignment-documents.ts";
 import { AssignmentSender } from "../documents/assignment-sender.ts";
+import { type RoutesSnapshot, RoutesSender } from "../documents/routes-sender.ts";
+import type { RoutesUpdateCache } from "../documents/routes-updates.ts";
 import { HandshakeReader } from "./handshake-reader.ts";
 
 /** An edge node gets the time to receive an update at 32 kbit/s. */

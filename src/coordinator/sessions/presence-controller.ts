@@ -2,11 +2,9 @@
 // the lease. The controller probes silent (unresponsive) nodes through other nodes, and records when a node is lost or
 // returns. The code in `core/lease` decides each node's presence: `ready`, `silent` or `lost`.
 
-import { leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import { asId, type NodeId } from "#core/base/ids.ts";
-import type { Change, EventDraft } from "#core/model/records.ts";
-import { findCluster, type Presence, type State } from "#core/model/world.ts";
+import { leaseMsOf } from "#core/facts/nodes/sites.ts";
 import {
   hasFormerLeaseRunOut,
   heartbeatReceived,
@@ -19,6 +17,8 @@ import {
   steadyContactMsOf,
   tickLeases,
 } from "#core/lease/leases.ts";
+import type { Change, EventDraft } from "#core/model/records.ts";
+import { findCluster, type Presence, type State } from "#core/model/world.ts";
 import type { Timer } from "#ports/clock.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { nodeEvent } from "./report-batcher.ts";

@@ -3,22 +3,22 @@
 // so that starting thirty containers causes a few commits instead of a hundred. If an agent reports on a task of
 // another node, the report is ignored.
 
-import { withFailureHistory } from "#core/facts/services/crash-loops.ts";
-import { serviceNameOf, displayStateOf, taskName } from "#core/facts/services/tasks.ts";
+import { mergeNodeReport } from "#core/assignments/merge-node-report.ts";
+import { mergeStatus, stateRank } from "#core/assignments/merge-status.ts";
 import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId, TaskId } from "#core/base/ids.ts";
 import { withoutQuotedArguments } from "#core/base/program-name.ts";
+import { withFailureHistory } from "#core/facts/services/crash-loops.ts";
+import { serviceNameOf, displayStateOf, taskName } from "#core/facts/services/tasks.ts";
 import { CONDITION_NAMES, CONDITION_TEXTS, describeCondition } from "#core/model/nodes/node-conditions.ts";
 import type { Change, EventDraft, NodeStatus, Task, TaskStatus } from "#core/model/records.ts";
+import { MAX_IMAGE_VOLUMES } from "#core/model/services/mounts.ts";
 import { applyChanges, copyState, type State } from "#core/model/world.ts";
 import { deleteTaskRecords } from "#core/plan/tasks/step.ts";
 import type { Welcome } from "#core/protocol/frames.ts";
-import { mergeNodeReport } from "#core/assignments/merge-node-report.ts";
-import { mergeStatus, stateRank } from "#core/assignments/merge-status.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { CommitQueue, CommitRequest } from "../base/commit-queue.ts";
-import { MAX_IMAGE_VOLUMES } from "#core/model/services/mounts.ts";
 
 export const BATCH_MS = 100;
 /** An urgent report is committed after this delay, together with any others that arrive meanwhile. */

@@ -2,9 +2,10 @@
 // (its time-limited right to run its tasks) is about to expire, tries to reach the node through other nodes. After
 // commits, sends the changed assignments (the tasks to run) and routes (the network configuration).
 
-import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import { type ConnectionFailure, DavitError, NodeConnectionError, reasonOf } from "#core/base/errors.ts";
 import { asId, type NodeId } from "#core/base/ids.ts";
+import { isEdgeNode } from "#core/facts/nodes/sites.ts";
+import { nodesWith } from "#core/facts/volumes/copies.ts";
 import type { Change, Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { Timer } from "#ports/clock.ts";
@@ -14,7 +15,6 @@ import { RoutesUpdateCache } from "../documents/routes-updates.ts";
 import { AssignmentsThrottle } from "./assignments-throttle.ts";
 import { NodeSession, type SessionContext } from "./node-session.ts";
 import { RoutesThrottle } from "./routes-throttle.ts";
-import { nodesWith } from "#core/facts/volumes/copies.ts";
 
 /**
  * Returns the delay before a connection attempt. Attempt 0 is the first after a disconnect. `jitterFraction`

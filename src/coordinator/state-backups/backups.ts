@@ -2,15 +2,15 @@
 // Backups are built in memory and need no free disk space. Each backup records the current epoch (the number of the
 // coordinator's current start), which is the last entry of `epochHistory`.
 
-import packageJson from "../../../package.json" with { type: "json" };
-import type { EpochHistory } from "#core/model/nodes/lease.ts";
-import type { BackupManifest, PackedBackup } from "#core/model/cluster/backup.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import type { BackupManifest, PackedBackup } from "#core/model/cluster/backup.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { DatabaseSnapshot } from "#store/messages.ts";
 import { packBackup } from "#store/pack-backup.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import packageJson from "../../../package.json" with { type: "json" };
 import type { CommitQueue } from "../base/commit-queue.ts";
 
 export type BackupInput = {

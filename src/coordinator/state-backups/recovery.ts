@@ -1,15 +1,15 @@
 // Sets up disaster recovery for the coordinator: backups of its state are encrypted with the recovery key and stored on
 // the nodes. In the API view, `copies` lists the latest backup on each node.
 
-import type { RecoveryView } from "#contract/cluster/system.ts";
 import { encryptStateBackup } from "#auth/recovery-key.ts";
+import type { RecoveryView } from "#contract/cluster/system.ts";
 import type { PackedBackup } from "#core/model/cluster/backup.ts";
 import { nodeSupports } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { writeStateBackup } from "#ssh/host-data/state-backup-scripts.ts";
-import type { Controller, ControllerContext } from "../controllers/controller.ts";
 import type { Coordinator } from "../control/coordinator.ts";
+import type { Controller, ControllerContext } from "../controllers/controller.ts";
 import { StateBackupController } from "./state-backup-controller.ts";
 
 export type Recovery = {

@@ -3,12 +3,12 @@
 // and is retried with the next backup.
 
 import type { RecoveryView } from "#contract/cluster/system.ts";
-import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import { reasonOf } from "#core/base/errors.ts";
-import type { PackedBackup } from "#core/model/cluster/backup.ts";
 import type { NodeId } from "#core/base/ids.ts";
-import type { Change, Node } from "#core/model/records.ts";
+import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
+import type { PackedBackup } from "#core/model/cluster/backup.ts";
 import { type StateBackupHeader, stateBackupName } from "#core/model/cluster/state-backup.ts";
+import type { Change, Node } from "#core/model/records.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /**

@@ -5,8 +5,8 @@
 import { toIsoTime } from "#api/views/base/view-helpers.ts";
 import type { UsageView } from "#contract/monitoring/usage.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import type { Node } from "#core/model/records.ts";
 import type { UsageReading } from "#core/model/nodes/usage-counters.ts";
+import type { Node } from "#core/model/records.ts";
 import type { World } from "#core/model/world.ts";
 import { parseReading } from "#core/usage/reading.ts";
 import { canComputeRates, type NodeSample, usageView } from "#core/usage/usage-view.ts";

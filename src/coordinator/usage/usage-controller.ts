@@ -1,10 +1,11 @@
 // Measures resource usage once a minute for the history, and on demand for API requests. API requests get their own
 // readings, so they do not affect the history. Nothing here uses the commit queue.
 
-import { toIsoTime } from "#api/views/base/view-helpers.ts";
 import type { UsageBackend } from "#api/backend/usage-backend.ts";
-import { isEdgeNode, pollIntervalMsOf } from "#core/facts/nodes/sites.ts";
+import { toIsoTime } from "#api/views/base/view-helpers.ts";
+import type { UsageView } from "#contract/monitoring/usage.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import { isEdgeNode, pollIntervalMsOf } from "#core/facts/nodes/sites.ts";
 import type { Node } from "#core/model/records.ts";
 import { emptyHistory, historyView, MINUTE_MS, recordUsage } from "#core/usage/history.ts";
 import { type ErrorsByRoute, trackRouteErrors } from "#core/usage/route-errors.ts";
@@ -12,7 +13,6 @@ import type { Clock } from "#ports/clock.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { HistoryFile } from "./history-file.ts";
 import { createSampler, readNodeCounters, type SamplerInput } from "./sampler.ts";
-import type { UsageView } from "#contract/monitoring/usage.ts";
 
 /** The longest period over which the current usage is averaged. */
 const CURRENT_USAGE_SPAN_MS = 12_000;

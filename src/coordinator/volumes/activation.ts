@@ -4,19 +4,19 @@
 // data on another node. A `volumePin` records which nodes have a volume's data, and `store` runs volume operations on a
 // node.
 
+import { DavitError, kindOf } from "#core/base/errors.ts";
 import { replacedDataName } from "#core/commands/volumes/replaced-data.ts";
 import { checkNotBlocked, hadGenerationOn, hadHistoryOn } from "#core/facts/volumes/blocked-volumes.ts";
+import { copyOn, holdersOf, pinOf } from "#core/facts/volumes/copies.ts";
 import { volumeReplicaOf } from "#core/facts/volumes/volume-replicas.ts";
-import { type DataHistory, includesGeneration, nextLineage } from "#core/model/volumes/data-history.ts";
-import { DavitError, kindOf } from "#core/base/errors.ts";
 import type { Node, Volume } from "#core/model/records.ts";
+import { type DataHistory, includesGeneration, nextLineage } from "#core/model/volumes/data-history.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import type { VolumeReplica } from "#core/model/volumes/volume-replica.ts";
 import type { UnfinishedMove, VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { State } from "#core/model/world.ts";
 import { type ActivateRequest, type StagedContent } from "#core/protocol/volume-store-calls.ts";
 import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
-import { copyOn, holdersOf, pinOf } from "#core/facts/volumes/copies.ts";
 
 export type ActivationClient = Pick<VolumeStoreClient, "assignRole" | "swapInStagedData">;
 

@@ -1,17 +1,17 @@
 // Asks the nodes whether tasks have written to the volumes of `./file` and `./folder` mounts. A volume without writes is
 // configuration, which follows its services to other nodes.
 
+import { reasonOf } from "#core/base/errors.ts";
 import type { CommandContext } from "#core/commands/base/command.ts";
 import { type FileCheck, fileChecksOf, recordFileCheck } from "#core/commands/volumes/file-checks.ts";
-import { allSentFilesOf } from "#core/model/volumes/sent-files.ts";
 import { pollIntervalMsOf } from "#core/facts/nodes/sites.ts";
-import { reasonOf } from "#core/base/errors.ts";
+import { knownFilesOf } from "#core/facts/volumes/sent-files.ts";
 import type { Node } from "#core/model/records.ts";
+import { allSentFilesOf } from "#core/model/volumes/sent-files.ts";
+import { withFirstDigest } from "#core/volumes/sent-listing.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
-import { knownFilesOf } from "#core/facts/volumes/sent-files.ts";
-import { withFirstDigest } from "#core/volumes/sent-listing.ts";
 
 /** A first write that is younger than this when its node is lost stays there as old data. */
 const CHECK_INTERVAL_MS = 5_000;

@@ -3,11 +3,11 @@
 // when it connects, and when an operation on it starts or ends. Volumes that cannot be deleted immediately are recorded
 // as "leftovers", so that users can see them.
 
+import { reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import { ChangeSet } from "#core/commands/base/change-set.ts";
 import { stagingLeftoversOnNode, recordStagingLeftovers } from "#core/commands/volumes/staging-leftovers.ts";
 import { stagingNamesWithData, ownedStagingNames } from "#core/facts/volumes/staging-volumes.ts";
-import { reasonOf } from "#core/base/errors.ts";
-import type { NodeId } from "#core/base/ids.ts";
 import type { Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";

@@ -3,11 +3,27 @@
 // reason why a run cannot proceed, or the volume, node and repository to use.
 
 import { recoveryPassword } from "#auth/recovery-key.ts";
-import { volumesUsingSecret } from "#core/facts/access/secret-users.ts";
-import { dataNodesOf, nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
-import { backupHooksOf } from "#core/commands/volumes/volume-settings.ts";
+import { type MomentPlan, planMoment, settleMoment } from "#core/backups/moments.ts";
 import { checkForeignBackups } from "#core/backups/ownership.ts";
+import { beginBackup, heldUntilMs, planBackup, repositoryCreation, settleBackup } from "#core/backups/plan-backup.ts";
 import { isLossReported, isListingDue, type ListingAttempt } from "#core/backups/presence.ts";
+import { sftpNodeOf } from "#core/backups/repository-nodes.ts";
+import {
+  isRepositoryMissing,
+  failurePeriodOf,
+  backupRecordOf,
+  repositoryOf,
+  ownsRepository,
+} from "#core/backups/volume-backups.ts";
+import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
+import type { NodeId, VolumeId } from "#core/base/ids.ts";
+import {
+  claimRepository,
+  recordRestoreStaged,
+  recordBackup,
+  recordRunFailure,
+  recordWaitReason,
+} from "#core/commands/backups/backup-results.ts";
 import {
   repositoryAccess,
   backupSecrets,
@@ -15,8 +31,6 @@ import {
   ensureDefaultPassword,
   isRandomPassword,
 } from "#core/commands/backups/backup-secrets.ts";
-import type { CommandContext } from "#core/commands/base/command.ts";
-import { hasConfinedWriter } from "#core/facts/access/confined-stacks.ts";
 import {
   outdatedNodeOf,
   readableRepositoryCandidates,
@@ -27,7 +41,6 @@ import {
   backupReadiness,
   startDueBackups,
 } from "#core/commands/backups/due-backups.ts";
-import { beginBackup, heldUntilMs, planBackup, repositoryCreation, settleBackup } from "#core/backups/plan-backup.ts";
 import {
   isRepositoryCheckDue,
   listingFailure,
@@ -35,19 +48,15 @@ import {
   recordRepositoryCheck,
   repositoryCheckKey,
 } from "#core/commands/backups/repository-checks.ts";
-import {
-  isRepositoryMissing,
-  failurePeriodOf,
-  backupRecordOf,
-  repositoryOf,
-  ownsRepository,
-} from "#core/backups/volume-backups.ts";
-import { sftpNodeOf } from "#core/backups/repository-nodes.ts";
+import { recordVerification, verifyOptionsOf } from "#core/commands/backups/verification.ts";
+import type { CommandContext } from "#core/commands/base/command.ts";
+import { backupHooksOf } from "#core/commands/volumes/volume-settings.ts";
+import { hasConfinedWriter } from "#core/facts/access/confined-stacks.ts";
+import { volumesUsingSecret } from "#core/facts/access/secret-users.ts";
 import { nodesAroundTasks, nodeName } from "#core/facts/nodes/nodes.ts";
-import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
-import type { NodeId, VolumeId } from "#core/base/ids.ts";
-import type { Volume } from "#core/model/records.ts";
+import { dataNodesOf, nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 import type { SecretValue } from "#core/model/access/secret.ts";
+import type { Volume } from "#core/model/records.ts";
 import {
   type BackupRun,
   type BackupSource,
@@ -59,19 +68,10 @@ import {
 import { applyChanges, copyState, type State, volumeByName } from "#core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
-import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
 import type { BackupTarget } from "./clients/repository-client.ts";
 import type { ResticClient } from "./clients/restic-client.ts";
-import {
-  claimRepository,
-  recordRestoreStaged,
-  recordBackup,
-  recordRunFailure,
-  recordWaitReason,
-} from "#core/commands/backups/backup-results.ts";
-import { type MomentPlan, planMoment, settleMoment } from "#core/backups/moments.ts";
 import { type ReadAtOneMoment, SharedMoments } from "./clients/shared-moments.ts";
-import { recordVerification, verifyOptionsOf } from "#core/commands/backups/verification.ts";
+import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
 
 /** Maximum time between schedule checks. It applies even if the next run is far away, because the clock may jump. */
 const CHECK_INTERVAL_MS = 30_000;

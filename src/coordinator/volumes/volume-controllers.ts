@@ -5,16 +5,16 @@
 import { nodeSupports } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
-import { NodeSlots } from "./node-slots.ts";
 import type { VolumeReplicaClient } from "./clients/replica-calls.ts";
+import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
+import { NodeSlots } from "./node-slots.ts";
+import { SentFilesController } from "./sent-files-controller.ts";
 import { StagingCleanupController, type StagingCleanupControllerInput } from "./staging-cleanup-controller.ts";
 import { VolumeBackupController, type VolumeBackupControllerInput } from "./volume-backup-controller.ts";
 import { VolumeDeletionController, type VolumeDeletionControllerInput } from "./volume-deletion-controller.ts";
 import { VolumeInventoryController } from "./volume-inventory-controller.ts";
 import { VolumeReplicaController } from "./volume-replica-controller.ts";
-import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
 import { VolumeTransferController, type VolumeTransferControllerInput } from "./volume-transfer-controller.ts";
-import { SentFilesController } from "./sent-files-controller.ts";
 
 export type VolumeClients = Omit<VolumeDeletionControllerInput, "slots"> & {
   readonly volumes: VolumeTransferControllerInput["client"] & StagingCleanupControllerInput["client"];

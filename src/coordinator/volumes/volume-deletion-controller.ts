@@ -3,20 +3,8 @@
 // if it has meanwhile become the only copy. The nodes are asked right before a deletion, because the coordinator's records
 // can be half a minute old.
 
-import { recordDataDeleted, recordDeletionFailure } from "#core/commands/volumes/volume-deletions.ts";
-import { isNodeAway } from "#core/facts/nodes/nodes.ts";
-import { createdNodesOf, dataNodesOf, nodesWith } from "#core/facts/volumes/copies.ts";
-import { changeSinceRequest, type FilesSince } from "#core/facts/volumes/waiting-deletions.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
-import type { PendingDataDeletion } from "#core/model/nodes/host-leftovers.ts";
-import type { Node } from "#core/model/records.ts";
-import type { StoredVolume } from "#core/protocol/volume-store-calls.ts";
-import { type Inventory, withoutRecreatedVolumes } from "#core/volumes/inventory.ts";
-import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
-import type { Retry } from "../controllers/work-queue.ts";
-import { type NodeSlots, slotsFor } from "./node-slots.ts";
-import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
 import {
   cancelDeletionOfLastCopy,
   deletionBlocker,
@@ -27,6 +15,18 @@ import {
   pinOfCurrentData,
   recordMountedByUser,
 } from "#core/commands/volumes/delayed-deletions.ts";
+import { recordDataDeleted, recordDeletionFailure } from "#core/commands/volumes/volume-deletions.ts";
+import { isNodeAway } from "#core/facts/nodes/nodes.ts";
+import { createdNodesOf, dataNodesOf, nodesWith } from "#core/facts/volumes/copies.ts";
+import { changeSinceRequest, type FilesSince } from "#core/facts/volumes/waiting-deletions.ts";
+import type { PendingDataDeletion } from "#core/model/nodes/host-leftovers.ts";
+import type { Node } from "#core/model/records.ts";
+import type { StoredVolume } from "#core/protocol/volume-store-calls.ts";
+import { type Inventory, withoutRecreatedVolumes } from "#core/volumes/inventory.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { Retry } from "../controllers/work-queue.ts";
+import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
+import { type NodeSlots, slotsFor } from "./node-slots.ts";
 
 export type VolumeDeletionControllerInput = {
   readonly slots: NodeSlots;

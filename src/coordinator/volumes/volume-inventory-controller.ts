@@ -4,13 +4,14 @@
 // also writes each copy's new role, such as "primary", to its history. Tasks have to wait for this controller only if
 // the coordinator was restored from a backup.
 
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { pollIntervalMsOf } from "#core/facts/nodes/sites.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import type { IdSource, NodeId } from "#core/base/ids.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { pollIntervalMsOf } from "#core/facts/nodes/sites.ts";
 import type { Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { AssignRoleRequest } from "#core/protocol/volume-store-calls.ts";
+import { reconcileInventories } from "#core/volume-history/reconcile-inventories.ts";
 import {
   type Inventories,
   type Inventory,
@@ -18,7 +19,6 @@ import {
   withoutRecreatedVolumes,
 } from "#core/volumes/inventory.ts";
 import { pendingRoleAssignments } from "#core/volumes/pending-roles.ts";
-import { reconcileInventories } from "#core/volume-history/reconcile-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import type { VolumeStoreClient } from "./clients/volume-store-client.ts";

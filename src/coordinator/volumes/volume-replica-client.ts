@@ -5,12 +5,12 @@
 import type { VolumeId } from "#core/base/ids.ts";
 import type { Node, Volume } from "#core/model/records.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
+import { MAX_PAUSE_MS } from "#core/protocol/moment-calls.ts";
 import type { PausedContainers } from "#core/protocol/volume-transfer-calls.ts";
 import { type CopyJob, runPass, verifyCopy } from "./clients/copy-passes.ts";
-import { createLegacyReplicaClient } from "./legacy/replica-client.ts";
 import type { VolumeReplicaClient } from "./clients/replica-calls.ts";
 import type { VolumeClientInput } from "./clients/volume-client.ts";
-import { MAX_PAUSE_MS } from "#core/protocol/moment-calls.ts";
+import { createLegacyReplicaClient } from "./legacy/replica-client.ts";
 
 export function createVolumeReplicaClient(input: VolumeClientInput): VolumeReplicaClient {
   const { operations, supportsVolumeOperations } = input;

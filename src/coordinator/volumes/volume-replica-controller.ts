@@ -4,6 +4,7 @@
 // previous replica intact, and the next attempt resumes the sync. `client` runs syncs on the nodes. `store` lists the
 // nodes' volumes and activates copied data, which means that the data replaces the previous replica.
 
+import { isNoSpaceError, reasonOf } from "#core/base/errors.ts";
 import { shouldAutoPromote, autoPromote } from "#core/commands/volumes/promote-volume-replica.ts";
 import { endFirstCopyAndKeepData } from "#core/commands/volumes/unfinished-moves.ts";
 import {
@@ -15,12 +16,12 @@ import {
   nextReplicaAction,
   type ReplicaAction,
 } from "#core/commands/volumes/volume-replicas.ts";
+import { nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 import { ownedStagingNames } from "#core/facts/volumes/staging-volumes.ts";
 import { isAbandonedFirstCopy } from "#core/facts/volumes/volume-replicas.ts";
-import type { DataHistory } from "#core/model/volumes/data-history.ts";
-import { isNoSpaceError, reasonOf } from "#core/base/errors.ts";
 import { nodeSupports } from "#core/model/features.ts";
 import type { Node, Volume } from "#core/model/records.ts";
+import type { DataHistory } from "#core/model/volumes/data-history.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import type { VolumeReplica } from "#core/model/volumes/volume-replica.ts";
 import type { State, World } from "#core/model/world.ts";
@@ -30,7 +31,6 @@ import type { Retry } from "../controllers/work-queue.ts";
 import { activateReplica, volumesWithDataToKeep, checkedSourceHistory } from "./activation.ts";
 import type { VolumeReplicaClient } from "./clients/replica-calls.ts";
 import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
-import { nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 
 const CHECK_INTERVAL_MS = 2_000;
 /**

@@ -5,6 +5,8 @@
 // controller copies data with its `client` input, and activates the data with its `store` input. An import or a restore
 // is a transfer without a source node (`from`).
 
+import { DavitError, isNoSpaceError, kindOf, reasonOf } from "#core/base/errors.ts";
+import type { VolumeId } from "#core/base/ids.ts";
 import {
   cancelTransfer,
   beginCutover,
@@ -16,22 +18,20 @@ import {
   type TransferAction,
 } from "#core/commands/volumes/transfer-stages.ts";
 import { forgetUnfinishedMove } from "#core/commands/volumes/unfinished-moves.ts";
+import { holdersOf, isDataMissing, pinOf } from "#core/facts/volumes/copies.ts";
 import { ownedStagingNames, unfinishedMovesOf } from "#core/facts/volumes/staging-volumes.ts";
 import { transferOf } from "#core/facts/volumes/volume-transfers.ts";
-import { DavitError, isNoSpaceError, kindOf, reasonOf } from "#core/base/errors.ts";
-import type { VolumeId } from "#core/base/ids.ts";
 import type { Node, Volume } from "#core/model/records.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import type { UnfinishedMove, VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { State } from "#core/model/world.ts";
+import { dataLeftBy, leftDataError } from "#core/volumes/left-data.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { activateTransfer, type ActivationClient, keepUnfinishedMove } from "./activation.ts";
-import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
 import type { VolumeClient } from "./clients/volume-client.ts";
-import { holdersOf, isDataMissing, pinOf } from "#core/facts/volumes/copies.ts";
 import { findMissingVolumes, type VolumeStoreClient } from "./clients/volume-store-client.ts";
-import { dataLeftBy, leftDataError } from "#core/volumes/left-data.ts";
+import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
 
 /**
  * Maximum number of copy passes while the services run. Each pass copies the changes made during the previous pass.

@@ -3,10 +3,10 @@
 // it. Pure.
 
 import type { TaskId } from "../base/ids.ts";
-import type { TaskStatus } from "../model/records.ts";
-import type { Assignments, AssignmentSection } from "../model/assignments.ts";
-import { MAX_SECTION_BYTES, ASSIGNMENTS_PART_BYTES } from "../protocol/frames.ts";
 import { jsonBytes } from "../base/sizes.ts";
+import type { Assignments, AssignmentSection } from "../model/assignments.ts";
+import type { TaskStatus } from "../model/records.ts";
+import { MAX_SECTION_BYTES, ASSIGNMENTS_PART_BYTES } from "../protocol/frames.ts";
 import { stateRank } from "./merge-status.ts";
 
 export type SizedSection = {

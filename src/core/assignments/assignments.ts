@@ -1,23 +1,27 @@
 // Builds the sections of a node's assignments. The assignments describe what the node should run. They are computed
 // from committed records and are not stored. Pure.
 
-import { ingressChoiceOf } from "../model/nodes/ingress-label.ts";
-import { hadGenerationOn, hadHistoryOn, isOnHoldFor } from "../facts/volumes/blocked-volumes.ts";
+import type { NodeId } from "../base/ids.ts";
+import { invariant } from "../base/invariant.ts";
+import { optionalField } from "../base/optional-field.ts";
+import { ownValue } from "../base/own-value.ts";
 import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
+import { leaseMsOf } from "../facts/nodes/sites.ts";
+import { mainServiceOf, sidecarsByMainId } from "../facts/services/sidecars.ts";
+import { taskLeaseMs } from "../facts/services/tasks.ts";
+import { hadGenerationOn, hadHistoryOn, isOnHoldFor } from "../facts/volumes/blocked-volumes.ts";
+import { copyOn, createdNodesOf, pinOf } from "../facts/volumes/copies.ts";
 import { lastingHostnameOf } from "../facts/volumes/hostnames.ts";
 import { otherCopiesOf } from "../facts/volumes/other-copies.ts";
 import { mountedVolumeName } from "../facts/volumes/per-replica-volumes.ts";
-import { mainServiceOf, sidecarsByMainId } from "../facts/services/sidecars.ts";
-import { taskLeaseMs } from "../facts/services/tasks.ts";
-import { ownValue } from "../base/own-value.ts";
-import { FENCING_TOKEN_VARIABLE } from "../model/services/fencing-token.ts";
+import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
 import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/functions/function.ts";
-import type { NodeId } from "../base/ids.ts";
-import { withTag } from "../model/services/image.ts";
-import { invariant } from "../base/invariant.ts";
-import { runKey } from "../model/services/job.ts";
-import { leaseMsOf } from "../facts/nodes/sites.ts";
+import { bindablePorts } from "../model/network/published-port.ts";
+import { ingressChoiceOf } from "../model/nodes/ingress-label.ts";
 import type { GenericResourceIds, Node, Task } from "../model/records.ts";
+import { FENCING_TOKEN_VARIABLE } from "../model/services/fencing-token.ts";
+import { withTag } from "../model/services/image.ts";
+import { runKey } from "../model/services/job.ts";
 import {
   type ContainerSpec,
   DEFAULT_DRAIN_MS,
@@ -27,15 +31,11 @@ import {
   type ServiceSpec,
   type TaskTemplate,
 } from "../model/services/service-spec.ts";
-import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
-import { bindablePorts } from "../model/network/published-port.ts";
+import { chosenFailureActionOf } from "../model/services/update-policy.ts";
 import { findCluster, type State, versionKey } from "../model/world.ts";
 import { portFieldsOf } from "./readiness-ports.ts";
-import { fillTemplate, type TemplateValues } from "./templates.ts";
-import { copyOn, createdNodesOf, pinOf } from "../facts/volumes/copies.ts";
 import { sentFileFields } from "./sent-files.ts";
-import { optionalField } from "../base/optional-field.ts";
-import { chosenFailureActionOf } from "../model/services/update-policy.ts";
+import { fillTemplate, type TemplateValues } from "./templates.ts";
 
 /** Returns the key of a task's section. */
 export function taskSectionKey(taskId: string): string {

@@ -1,8 +1,8 @@
 // Merges an agent's report about its node into the node's stored status. The merge keeps the fields that
 // the coordinator sets: the times at which the node was lost and recovered. Pure.
 
-import { protocolOf, supports } from "../model/features.ts";
 import type { NodeId } from "../base/ids.ts";
+import { protocolOf, supports } from "../model/features.ts";
 import { mapConditions, type NodeConditions } from "../model/nodes/node-conditions.ts";
 import type { NodeStatus } from "../model/records.ts";
 import type { Welcome } from "../protocol/frames.ts";

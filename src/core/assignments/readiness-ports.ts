@@ -6,8 +6,8 @@ import type { ReadinessPorts, TaskAssignment } from "../model/assignments.ts";
 import { FUNCTION_PORT, isServerlessFunction } from "../model/functions/function.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
 import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/services/service-spec.ts";
-import { type State, versionKey } from "../model/world.ts";
 import { chosenOrderOf } from "../model/services/update-policy.ts";
+import { type State, versionKey } from "../model/world.ts";
 
 /** Returns the version whose routes lead to a task: its service's current one. A change of routes replaces no task. */
 export function routedVersionOf(state: State, { serviceId, specVersion }: Task): ServiceVersion | undefined {

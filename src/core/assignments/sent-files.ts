@@ -1,11 +1,11 @@
 // Tells a node which files the volume of a `./file` or `./folder` must have for a task. A node fetches files before it
 // starts the task, so they are named only if the volume is new or has been edited. Pure.
 
+import { withSetFields } from "../base/set-fields.ts";
 import { copyOn, createdNodesOf, pinOf } from "../facts/volumes/copies.ts";
 import { areStored, filesForTask, knownFilesOf } from "../facts/volumes/sent-files.ts";
 import type { VolumeAssignment } from "../model/assignments.ts";
 import type { Task, Volume } from "../model/records.ts";
-import { withSetFields } from "../base/set-fields.ts";
 import type { State } from "../model/world.ts";
 
 type Fields = Pick<VolumeAssignment, "parts" | "image" | "noCopy" | "wantedFiles" | "isConfiguration">;

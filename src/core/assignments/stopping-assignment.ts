@@ -2,9 +2,9 @@
 // more containers for this task, so most of the specification is omitted. This way even a task that is too large to
 // send can be stopped and removed. Pure.
 
+import { jsonBytes } from "../base/sizes.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
 import { MAX_SECTION_BYTES } from "../protocol/frames.ts";
-import { jsonBytes } from "../base/sizes.ts";
 
 /** Keeps what a container needs until it has stopped: its stop hooks, its files and secrets, and its DNS settings. */
 export function stoppingAssignment(assignment: TaskAssignment): TaskAssignment {

@@ -1,9 +1,9 @@
 // Measures the total load of a service between two readings of the nodes' counters. A task or node that could not be
 // measured is left out, and the sample records the reason. So a sample is never higher than the true load. Pure.
 
+import type { NodeId, ServiceId } from "../base/ids.ts";
 import { isLost, nodesAroundTasks } from "../facts/nodes/nodes.ts";
 import { isHealthy, taskName } from "../facts/services/tasks.ts";
-import type { NodeId, ServiceId } from "../base/ids.ts";
 import type { Node, Task } from "../model/records.ts";
 import type { AutoscaleSpec } from "../model/services/service-spec.ts";
 import type { World } from "../model/world.ts";

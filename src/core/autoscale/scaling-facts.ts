@@ -1,8 +1,8 @@
 // Reads the inputs for autoscaling a service from the cluster's state. Pure.
 
+import { asId } from "../base/ids.ts";
 import { isInProgress, phaseOf } from "../facts/services/rollouts.ts";
 import { hasFailed, hasTerminated, isHealthy, isOnLostNode } from "../facts/services/tasks.ts";
-import { asId } from "../base/ids.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import { cpuLimitOf } from "../model/scale.ts";
 import type { AutoscaleSpec } from "../model/services/service-spec.ts";

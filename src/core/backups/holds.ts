@@ -1,11 +1,11 @@
 // Lists what keeps the retention policy (`keep`) from removing a volume's old backups. The policy removes only snapshots
 // that are newer than every hold. Backups, warnings and `davit upgrade --back` all read this list. Pure.
 
+import { nodesWith, pinOf } from "../facts/volumes/copies.ts";
 import type { Volume } from "../model/records.ts";
 import type { VolumeBackup } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
 import { hasSameOriginAsLastBackup } from "./kept-backups.ts";
-import { nodesWith, pinOf } from "../facts/volumes/copies.ts";
 import { backupFailureCauseOf, ownsRepository } from "./volume-backups.ts";
 
 /** Snapshots up to `untilMs` stay. A forced backup ends each hold that an earlier backup has recorded. */

@@ -3,13 +3,13 @@
 // new volume's snapshot would become the newest one. The retention policy would then remove the backups that the user
 // may be about to restore. Pure.
 
-import { backupFailureCauseOf, ownedRepositoriesOf, ownsRepository } from "./volume-backups.ts";
 import type { VolumeId } from "../base/ids.ts";
 import type { Change } from "../model/records.ts";
 import type { Snapshot, VolumeBackup } from "../model/volumes/volume-backup.ts";
 import type { VolumeTransfer } from "../model/volumes/volume-transfer.ts";
 import type { State } from "../model/world.ts";
 import { updateLastBackupOrigin } from "./kept-backups.ts";
+import { backupFailureCauseOf, ownedRepositoriesOf, ownsRepository } from "./volume-backups.ts";
 
 /** Returns the ID of the last backup, unless the user has abandoned the data that it was made from. */
 function lastOwnSnapshot(record: VolumeBackup): string | undefined {

@@ -1,9 +1,9 @@
 // Makes the decisions of one backup, in three steps between the calls to nodes: `beginBackup` before the repository is
 // read, `planBackup` once it is listed, and `settleBackup` when the new snapshot exists. Pure.
 
-import { minUnchangedFilesOf } from "../model/volumes/data-history.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { Volume } from "../model/records.ts";
+import { minUnchangedFilesOf } from "../model/volumes/data-history.ts";
 import type {
   BackupRun,
   DataOrigin,

@@ -2,12 +2,12 @@
 // the repository is listed from time to time. The record of a missing backup stays, because its disk may return. Pure.
 
 import type { MissingBackupCause } from "#contract/volumes/backups.ts";
-import { isRepositoryMissing, isSameSnapshot } from "./volume-backups.ts";
-import { parseRepository } from "../model/volumes/backup-repository.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { Node } from "../model/records.ts";
+import { parseRepository } from "../model/volumes/backup-repository.ts";
 import type { BackupAbsence, Snapshot, VolumeBackup } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
+import { isRepositoryMissing, isSameSnapshot } from "./volume-backups.ts";
 
 /**
  * How long to wait before a failed check is repeated. The wait is long because servers block clients whose logins keep

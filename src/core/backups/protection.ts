@@ -1,19 +1,19 @@
 // Decides which volumes should have a backup, and whether a backup would survive the loss of its volume's node. Pure.
 
 import type { VolumeBackupView } from "#contract/volumes/backups.ts";
-import { dataNodesOf, isGlobalService, pinOf } from "../facts/volumes/copies.ts";
-import { specOf } from "../facts/services/current-version.ts";
+import { byName } from "../base/compare.ts";
+import type { NodeId } from "../base/ids.ts";
 import { isNodeAway } from "../facts/nodes/nodes.ts";
+import { isEdgeNode, siteOf } from "../facts/nodes/sites.ts";
+import { specOf } from "../facts/services/current-version.ts";
+import { dataNodesOf, isGlobalService, pinOf } from "../facts/volumes/copies.ts";
 import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
 import { expiresWithPreview } from "../facts/volumes/preview-volumes.ts";
 import { isConfiguration } from "../facts/volumes/sent-files.ts";
-import { isEdgeNode, siteOf } from "../facts/nodes/sites.ts";
 import { localDataOf } from "../facts/volumes/task-data.ts";
 import { uncopyableReason } from "../facts/volumes/volume-transfers.ts";
-import { parseRepository } from "../model/volumes/backup-repository.ts";
-import { byName } from "../base/compare.ts";
-import type { NodeId } from "../base/ids.ts";
 import type { Node, Service, Volume } from "../model/records.ts";
+import { parseRepository } from "../model/volumes/backup-repository.ts";
 import type { BackupNote, VolumeBackup } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
 import { missingBackupCause } from "./presence.ts";

@@ -1,7 +1,7 @@
 // Recognizes an SFTP server that is a node of the cluster, so that its folder gets the same checks as NODE:/PATH. Pure.
 
-import type { BackupRepository } from "../model/volumes/backup-repository.ts";
 import type { Node } from "../model/records.ts";
+import type { BackupRepository } from "../model/volumes/backup-repository.ts";
 import type { State } from "../model/world.ts";
 
 /**

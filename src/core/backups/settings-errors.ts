@@ -1,12 +1,12 @@
 // Finds the reasons why a volume's backups cannot work, as far as the cluster's state shows them. Deployments, `volume
 // ls` and `davit status` report them before the first scheduled backup fails. Pure.
 
-import { sftpNodeOf } from "./repository-nodes.ts";
 import { dataNodesOf } from "../facts/volumes/copies.ts";
-import { parseRepository } from "../model/volumes/backup-repository.ts";
-import type { Volume } from "../model/records.ts";
-import type { State } from "../model/world.ts";
 import { uncopyableReason } from "../facts/volumes/volume-transfers.ts";
+import type { Volume } from "../model/records.ts";
+import { parseRepository } from "../model/volumes/backup-repository.ts";
+import type { State } from "../model/world.ts";
+import { sftpNodeOf } from "./repository-nodes.ts";
 
 /** Folders that are in memory on every Linux host. Removable disks are mounted below /run/media. */
 const VOLATILE_PATH_PATTERN = /^\/(run(?!\/(media|mount)\/)|var\/run|dev|proc|sys)(\/|$)/;

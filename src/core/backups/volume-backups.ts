@@ -3,8 +3,8 @@
 
 import type { VolumeBackupView } from "#contract/volumes/backups.ts";
 import type { VolumeId } from "../base/ids.ts";
+import { legacyBackupFailureCause } from "../facts/services/legacy-texts.ts";
 import type { Volume } from "../model/records.ts";
-import type { State } from "../model/world.ts";
 import type {
   BackupFailureCause,
   BackupNote,
@@ -13,7 +13,7 @@ import type {
   TimeSpan,
   VolumeBackup,
 } from "../model/volumes/volume-backup.ts";
-import { legacyBackupFailureCause } from "../facts/services/legacy-texts.ts";
+import type { State } from "../model/world.ts";
 
 /** Tolerance for comparing timestamps: snapshots use their node's clock, while failures use the coordinator's clock. */
 const CLOCK_TOLERANCE_MS = 60_000;

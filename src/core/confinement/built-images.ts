@@ -2,13 +2,13 @@
 // name alone cannot be refused, or a token could block `postgres:17` for all others by pushing an image of that name.
 // So the name is allowed if the service is pinned to a digest, which Docker Hub has confirmed or the user knows. Pure.
 
-import { grantOf } from "../model/access/grants.ts";
-import { splitDigest } from "../model/services/image.ts";
-import { registryOf } from "../model/access/registry-key.ts";
-import type { State } from "../model/world.ts";
-import { currentVersions, findMissingGrants, type Violation } from "../grants/missing-grants.ts";
 import { hubNameOf } from "../grants/image-scope.ts";
+import { currentVersions, findMissingGrants, type Violation } from "../grants/missing-grants.ts";
 import type { StackScope } from "../grants/stack-scope.ts";
+import { grantOf } from "../model/access/grants.ts";
+import { registryOf } from "../model/access/registry-key.ts";
+import { splitDigest } from "../model/services/image.ts";
+import type { State } from "../model/world.ts";
 
 /** Leaves out the names that the stack already runs without a digest, so that a later push cannot block the stack. */
 export function builtImageViolations(before: State, after: State, scope: StackScope): readonly Violation[] {

@@ -4,20 +4,14 @@
 // contains a stack specification is also checked beforehand. Otherwise another error message could reveal something
 // that the stack has no grant for. Pure.
 
+import { deepEqual } from "../base/canonical.ts";
+import { DavitError } from "../base/errors.ts";
+import type { NodeId } from "../base/ids.ts";
 import type { Command, CommandContext } from "../commands/base/command.ts";
 import { clusterOf } from "../facts/nodes/nodes.ts";
-import { mountedTogether } from "../facts/volumes/volume-users.ts";
 import { currentVersion } from "../facts/services/current-version.ts";
 import { dataNodesOf } from "../facts/volumes/copies.ts";
-import { deepEqual } from "../base/canonical.ts";
-import { stateAfter } from "../model/draft-state.ts";
-import { DavitError } from "../base/errors.ts";
-import { countsInOldTasks, isValidGrant, renderGrants } from "../model/access/grants.ts";
-import type { NodeId } from "../base/ids.ts";
-import type { Change, RecordKind, Service, Task, Volume } from "../model/records.ts";
-import { matchesStack } from "../model/services/stack-name.ts";
-import { type State, versionKey } from "../model/world.ts";
-import { builtImageViolations } from "./built-images.ts";
+import { mountedTogether } from "../facts/volumes/volume-users.ts";
 import {
   earlierBackupViolations,
   grantsFor,
@@ -33,10 +27,16 @@ import {
   type Violation,
   volumeViolations,
 } from "../grants/missing-grants.ts";
+import { StackScope } from "../grants/stack-scope.ts";
+import { countsInOldTasks, isValidGrant, renderGrants } from "../model/access/grants.ts";
+import { stateAfter } from "../model/draft-state.ts";
+import type { Change, RecordKind, Service, Task, Volume } from "../model/records.ts";
+import { matchesStack } from "../model/services/stack-name.ts";
+import { type State, versionKey } from "../model/world.ts";
+import { builtImageViolations } from "./built-images.ts";
 import { changesOnlyWritableFields } from "./cluster-fields.ts";
 import { STACKS_OF_RECORD } from "./record-stacks.ts";
 import { affectsVolumeData, checkNodesHaveReported, checkVolumeOwnersAreKnown } from "./restored-volumes.ts";
-import { StackScope } from "../grants/stack-scope.ts";
 
 /** A confined token's name, and the name or pattern of its stacks. */
 export type Confinement = { readonly token: string; readonly pattern: string };

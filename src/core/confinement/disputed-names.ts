@@ -3,20 +3,20 @@
 // cannot tell who is right. So the service keeps running, and the object gets no new owner, user, import, restore or
 // secret value. Services that already refer to it can still start. Pure.
 
+import { deepEqual } from "../base/canonical.ts";
 import { mayBeTokenVersion } from "../facts/access/confined-stacks.ts";
 import { itemsMissingAfterRestore } from "../facts/cluster/missing-items.ts";
-import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
 import { hasTerminated } from "../facts/services/tasks.ts";
+import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
+import { versionsInUse } from "../grants/missing-grants.ts";
 import { isOthers } from "../grants/owners.ts";
-import { deepEqual } from "../base/canonical.ts";
+import { StackScope } from "../grants/stack-scope.ts";
 import { grantOf, isGranted } from "../model/access/grants.ts";
-import type { Change, ServiceVersion } from "../model/records.ts";
 import { secretUses } from "../model/access/secret.ts";
+import type { Change, ServiceVersion } from "../model/records.ts";
 import type { ServiceSpec } from "../model/services/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { versionsInUse } from "../grants/missing-grants.ts";
 import type { Commit, Exposure } from "./exposure.ts";
-import { StackScope } from "../grants/stack-scope.ts";
 
 type DataObject = { readonly kind: "volume" | "secret"; readonly name: string };
 /** `userStack` is set if a service of that stack starts to use the object. */

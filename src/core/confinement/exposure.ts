@@ -1,8 +1,8 @@
 // Defines exposures, and the errors that refuse them. An exposure is something that a confined token has written,
 // together with something outside its stack that it reaches without a grant. Pure.
 
-import type { ValidationError } from "../commands/checks/validation-error.ts";
 import type { SuppliedSpecs } from "../commands/base/command.ts";
+import type { ValidationError } from "../commands/checks/validation-error.ts";
 import type { NamedKind } from "../grants/owners.ts";
 import { grantOf, renderGrants } from "../model/access/grants.ts";
 import type { Change } from "../model/records.ts";

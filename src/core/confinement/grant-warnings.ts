@@ -2,8 +2,9 @@
 // token's refusal, which cannot say whose object it names. Pure.
 
 import { describeCoveringGrant, type GrantChange } from "../commands/access/grants.ts";
-import { mountsVolume } from "../facts/volumes/volume-users.ts";
 import { currentVersion } from "../facts/services/current-version.ts";
+import { mountsVolume } from "../facts/volumes/volume-users.ts";
+import { grantedNameOf } from "../grants/container-rules.ts";
 import { grantOf, isGranted } from "../model/access/grants.ts";
 import { coversHost } from "../model/network/ingress.ts";
 import type { Volume } from "../model/records.ts";
@@ -11,7 +12,6 @@ import type { ServiceSpec } from "../model/services/service-spec.ts";
 import { matchesStack, patternsOverlap } from "../model/services/stack-name.ts";
 import { PASSWORD_SECRET } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
-import { grantedNameOf } from "../grants/container-rules.ts";
 
 /** `state` is the state after the change. `pattern` is a stack's name or a pattern. */
 export function grantWarnings(

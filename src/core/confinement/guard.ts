@@ -2,9 +2,9 @@
 // except the removal of a grant. What a service already has is never refused, so it can always be stopped, scaled and
 // restarted. A confined token's own commands have passed the stricter check of confine.ts before. Pure.
 
-import { throwIfInvalid } from "../commands/checks/validation-error.ts";
-import type { Command } from "../commands/base/command.ts";
 import { checkLimits } from "../commands/access/limits.ts";
+import type { Command } from "../commands/base/command.ts";
+import { throwIfInvalid } from "../commands/checks/validation-error.ts";
 import { confinedStacks } from "../facts/access/confined-stacks.ts";
 import { stateAfter } from "../model/draft-state.ts";
 import { disputedNames } from "./disputed-names.ts";

@@ -1,14 +1,14 @@
 // Hides the names of other stacks' objects and the addresses of nodes in the texts that a confined token reads. Granted
 // names stay visible. Code that says more about a foreign object than its name asks `isHiddenFrom` first. Pure.
 
-import { hideInLegacyPhrases, legacyNameLists, type PhraseReader } from "../facts/services/legacy-texts.ts";
 import { deepEqual } from "../base/canonical.ts";
 import { withoutSuggestions } from "../base/closest-match.ts";
 import { DavitError } from "../base/errors.ts";
+import { hideInLegacyPhrases, legacyNameLists, type PhraseReader } from "../facts/services/legacy-texts.ts";
+import { fitsOneStack } from "../grants/stack-scope.ts";
 import { isGranted } from "../model/access/grants.ts";
 import { matchesStack, patternsOverlap } from "../model/services/stack-name.ts";
 import { findCluster, type State } from "../model/world.ts";
-import { fitsOneStack } from "../grants/stack-scope.ts";
 
 /** Rewrites every string value in a JSON value. */
 export type TextFilter = <Value>(value: Value) => Value;

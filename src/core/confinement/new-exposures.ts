@@ -4,15 +4,15 @@
 import { mayBeTokenVersion } from "../facts/access/confined-stacks.ts";
 import { currentVersion } from "../facts/services/current-version.ts";
 import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
-import { type NamedKind, isOthers } from "../grants/owners.ts";
-import { grantOf, isGranted } from "../model/access/grants.ts";
-import type { Change, ServiceVersion, Volume, Service } from "../model/records.ts";
-import { secretUses } from "../model/access/secret.ts";
-import type { ServiceSpec } from "../model/services/service-spec.ts";
-import type { State } from "../model/world.ts";
 import { versionsInUse, grantsFor, versionViolations } from "../grants/missing-grants.ts";
+import { type NamedKind, isOthers } from "../grants/owners.ts";
 import { serviceRule, volumeRule } from "../grants/spec-rules.ts";
 import { grantsOf, StackScope } from "../grants/stack-scope.ts";
+import { grantOf, isGranted } from "../model/access/grants.ts";
+import { secretUses } from "../model/access/secret.ts";
+import type { Change, ServiceVersion, Volume, Service } from "../model/records.ts";
+import type { ServiceSpec } from "../model/services/service-spec.ts";
+import type { State } from "../model/world.ts";
 import type { Commit, Exposure, NamedObject, NameExposure } from "./exposure.ts";
 import { hasTokenContent, NOTHING_SUPPLIED, outsideSettingsOf, tokenContentOf } from "./token-content.ts";
 

@@ -3,9 +3,9 @@
 
 import { DavitError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
+import { fitsOneStack } from "../grants/stack-scope.ts";
 import type { Change } from "../model/records.ts";
 import { findCluster, type State } from "../model/world.ts";
-import { fitsOneStack } from "../grants/stack-scope.ts";
 
 /** Whether the change leads to data being read, replaced or deleted, or removes the record that says what data is meant. */
 export function affectsVolumeData(change: Change): boolean {

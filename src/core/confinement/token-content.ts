@@ -1,20 +1,20 @@
 // Records what a confined token has written: images, service versions and the backup commands of volumes. Finds that
 // content in a service, and the settings through which it would reach outside its stack. Pure.
 
+import { deepEqual } from "../base/canonical.ts";
 import type { SuppliedSpecs } from "../commands/base/command.ts";
 import { backupHooksOf } from "../commands/volumes/volume-settings.ts";
 import { hasConfinedWriter, mayBeTokenVersion } from "../facts/access/confined-stacks.ts";
 import { currentVersion } from "../facts/services/current-version.ts";
-import { declaredVolumeName, templateMounts } from "../facts/volumes/per-replica-volumes.ts";
 import { mainServiceOf } from "../facts/services/sidecars.ts";
-import { deepEqual } from "../base/canonical.ts";
-import { reachesOutside } from "../model/access/grants.ts";
-import { isClusterImage, shortReference } from "../model/services/image.ts";
-import type { Change, Service, ServiceVersion, Volume } from "../model/records.ts";
-import type { VolumeSpec } from "../model/services/service-spec.ts";
-import type { State } from "../model/world.ts";
+import { declaredVolumeName, templateMounts } from "../facts/volumes/per-replica-volumes.ts";
 import { grantsFor, versionViolations, type Violation, volumeViolations } from "../grants/missing-grants.ts";
 import { StackScope } from "../grants/stack-scope.ts";
+import { reachesOutside } from "../model/access/grants.ts";
+import type { Change, Service, ServiceVersion, Volume } from "../model/records.ts";
+import { isClusterImage, shortReference } from "../model/services/image.ts";
+import type { VolumeSpec } from "../model/services/service-spec.ts";
+import type { State } from "../model/world.ts";
 
 /** Something that a confined token has written, and that runs in a service's containers. */
 export type TokenContent = {

@@ -2,10 +2,11 @@
 // their addresses. Views that are built from this reduced state cannot show anything else. Pure.
 
 import { repositoryCheckKey } from "../commands/backups/repository-checks.ts";
-import { currentVersion } from "../facts/services/current-version.ts";
 import { retainedSecretsOf } from "../facts/access/retained-secrets.ts";
-import type { Certificate } from "../model/network/certificate.ts";
+import { currentVersion } from "../facts/services/current-version.ts";
+import { grantsOf } from "../grants/stack-scope.ts";
 import { isGranted } from "../model/access/grants.ts";
+import type { Certificate } from "../model/network/certificate.ts";
 import { certificateName } from "../model/network/ingress.ts";
 import type { Node, NodeStatus, RecordKind, RecordKinds } from "../model/records.ts";
 import { matchesStack } from "../model/services/stack-name.ts";
@@ -14,7 +15,6 @@ import { emptyState, type MutableState, RECORD_KINDS, type State } from "../mode
 import { visibleCluster } from "./cluster-fields.ts";
 import { type TextFilter, textFilter } from "./hidden-texts.ts";
 import { STACKS_OF_RECORD } from "./record-stacks.ts";
-import { grantsOf } from "../grants/stack-scope.ts";
 
 export function visibleState(state: State, pattern: string): State {
   const visible = emptyState();

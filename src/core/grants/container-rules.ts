@@ -2,12 +2,13 @@
 // itself, or only restricts the container. Any other setting is refused, or needs a grant, which is a permission that
 // an admin gives to the stack. Pure.
 
-import { addedCapabilities } from "../model/services/capabilities.ts";
-import { isServerlessFunction, stopTimeoutMs } from "../model/functions/function.ts";
 import { grantOf } from "../model/access/grants.ts";
+import { registryOf } from "../model/access/registry-key.ts";
+import { isServerlessFunction, stopTimeoutMs } from "../model/functions/function.ts";
+import { addedCapabilities } from "../model/services/capabilities.ts";
 import { isClusterImage, normalizeImageName, shortReference, splitDigest } from "../model/services/image.ts";
 import { VOLUME_NAME } from "../model/services/mounts.ts";
-import { registryOf } from "../model/access/registry-key.ts";
+import { isProgram } from "../model/services/program.ts";
 import type {
   BlockIoLimits,
   ContainerSpec,
@@ -16,10 +17,9 @@ import type {
   Mount,
   RuntimeOptions,
 } from "../model/services/service-spec.ts";
+import { each, fields, kinds, type RequiredGrant, refused, requireGrant, type Rule } from "./field-rules.ts";
 import type { NamedKind } from "./owners.ts";
 import type { StackScope } from "./stack-scope.ts";
-import { each, fields, kinds, type RequiredGrant, refused, requireGrant, type Rule } from "./field-rules.ts";
-import { isProgram } from "../model/services/program.ts";
 
 /** The limits that give a process neither locked memory nor precedence over the processes of other containers. */
 const ORDINARY_ULIMITS = /^(nofile|nproc|core|stack|fsize|data|cpu|as|rss|locks)$/;

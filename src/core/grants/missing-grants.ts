@@ -2,22 +2,22 @@
 // something outside the stack, such as a host port. The stack is checked as a whole, because its services share
 // volumes, secrets and networks: whoever can change one service can affect the others. Pure.
 
+import { backupRecordOf, repositoryOf, ownsRepository } from "../backups/volume-backups.ts";
 import { confinedPatternsOf, mayBeTokenVersion } from "../facts/access/confined-stacks.ts";
-import { templateMounts } from "../facts/volumes/per-replica-volumes.ts";
 import { runsBothVersions } from "../facts/services/rollouts.ts";
 import { hasTerminated } from "../facts/services/tasks.ts";
-import { backupRecordOf, repositoryOf, ownsRepository } from "../backups/volume-backups.ts";
+import { templateMounts } from "../facts/volumes/per-replica-volumes.ts";
 import { countsInOldTasks, grantOf, isGranted } from "../model/access/grants.ts";
-import { VOLUME_NAME } from "../model/services/mounts.ts";
-import type { ServiceVersion, Volume } from "../model/records.ts";
 import type { SecretSettings } from "../model/access/secret.ts";
+import type { ServiceVersion, Volume } from "../model/records.ts";
+import { VOLUME_NAME } from "../model/services/mounts.ts";
 import type { NetworkSpec, StackSpec, VolumeSpec } from "../model/services/service-spec.ts";
 import { matchesStack } from "../model/services/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { labelRule } from "./container-rules.ts";
+import { type RequiredGrant, requireGrant } from "./field-rules.ts";
 import { declaredNameRule, networkRule, repositoryRule, serviceRule, volumeRule } from "./spec-rules.ts";
 import { fitsOneStack, StackScope } from "./stack-scope.ts";
-import { type RequiredGrant, requireGrant } from "./field-rules.ts";
 
 /** A required grant that the stack lacks. `where` names the service, volume, network or secret. */
 export type Violation = RequiredGrant & {

@@ -2,8 +2,8 @@
 // look free in the restored state. If a confined token of another stack took one, it would get their requests, or keep
 // their stack from being deployed again. Pure.
 
-import { itemsMissingAfterRestore } from "../facts/cluster/missing-items.ts";
 import { canonicalJson } from "../base/canonical.ts";
+import { itemsMissingAfterRestore } from "../facts/cluster/missing-items.ts";
 import type { MissingItem, ServiceUses } from "../model/cluster/restore.ts";
 import type { State } from "../model/world.ts";
 

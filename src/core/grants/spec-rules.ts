@@ -4,11 +4,10 @@
 
 import { MIN_HEALTH_DURATION_MS } from "#contract/base/constants.ts";
 import { hasDriverSettings } from "../facts/volumes/removed-volumes.ts";
-import { parseRepository, S3_KEY_VARIABLES } from "../model/volumes/backup-repository.ts";
 import { grantOf, isGranted } from "../model/access/grants.ts";
 import { CRYPT_HASH, hostNameError, type IngressSpec } from "../model/network/ingress.ts";
-import { VOLUME_NAME } from "../model/services/mounts.ts";
 import type { Network, Volume } from "../model/records.ts";
+import { VOLUME_NAME } from "../model/services/mounts.ts";
 import type {
   Affinity,
   BackupSpec,
@@ -24,11 +23,12 @@ import type {
   VolumeSpec,
 } from "../model/services/service-spec.ts";
 import type { UpdatePolicy } from "../model/services/update-policy.ts";
+import { parseRepository, S3_KEY_VARIABLES } from "../model/volumes/backup-repository.ts";
 import { PASSWORD_SECRET } from "../model/volumes/volume-backup.ts";
 import { containerRule, labelRule, own, reservedDnsNameRule } from "./container-rules.ts";
+import { each, fields, kinds, type RequiredGrant, refused, requireGrant } from "./field-rules.ts";
 import type { NamedKind } from "./owners.ts";
 import type { StackScope } from "./stack-scope.ts";
-import { each, fields, kinds, type RequiredGrant, refused, requireGrant } from "./field-rules.ts";
 
 /**
  * The restic variables that need no grant. restic runs as root on the node, and other variables, such as

@@ -1,8 +1,8 @@
 // Builds the state changes and events for a certificate that is issued, fails, starts an ACME challenge or is removed.
 // Pure.
 
-import type { Certificate, EncryptedCertificate } from "../model/network/certificate.ts";
 import { optionalField } from "../base/optional-field.ts";
+import type { Certificate, EncryptedCertificate } from "../model/network/certificate.ts";
 import type { Change, EventDraft } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { type RequiredCertificate, retryDelayMs } from "./plan-certificates.ts";

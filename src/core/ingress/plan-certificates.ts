@@ -1,9 +1,9 @@
 // Decides which certificates the cluster needs, and which to obtain, renew or delete now. The host names come from the
 // ingress routes. Certificates supplied by users (source "own") are never changed. Pure.
 
+import { compareText } from "../base/compare.ts";
 import { allRoutes } from "../facts/network/ingress.ts";
 import { type Certificate } from "../model/network/certificate.ts";
-import { compareText } from "../base/compare.ts";
 import { isPublicName } from "../model/network/ingress.ts";
 import type { State } from "../model/world.ts";
 

@@ -3,8 +3,8 @@
 // coordinator's data is outdated, or the node was connected to an outdated coordinator. The majority of the main
 // site's nodes decides. Pure.
 
-import { isEdgeNode } from "../facts/nodes/sites.ts";
 import type { NodeId } from "../base/ids.ts";
+import { isEdgeNode } from "../facts/nodes/sites.ts";
 import type { Node } from "../model/records.ts";
 
 /**

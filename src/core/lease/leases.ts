@@ -6,8 +6,8 @@
 // All times are milliseconds on the coordinator's boot clock. The functions are pure, except that they
 // update single rows of the caller's table in place, because a thousand nodes send 500 heartbeats per second.
 
-import { isEdgeNode, leaseMsOf, longestLeaseMsOf } from "../facts/nodes/sites.ts";
 import type { NodeId } from "../base/ids.ts";
+import { isEdgeNode, leaseMsOf, longestLeaseMsOf } from "../facts/nodes/sites.ts";
 import { EDGE_OVERDUE_MS, HEARTBEAT_INTERVAL_MS, heartbeatIntervalMsOf, LEASE_MS } from "../model/nodes/lease.ts";
 import type { Node } from "../model/records.ts";
 import type { Presence } from "../model/world.ts";

@@ -2,11 +2,11 @@
 // its own log. Nodes also keep logs of tasks and services that the coordinator has deleted, so the rules use the log
 // descriptions that the nodes send. Pure.
 
+import { nodesForTemplates } from "../facts/nodes/node-constraints.ts";
 import { failedTaskOfRollback } from "../facts/services/failed-update.ts";
 import { isDesiredOrNotTerminated } from "../facts/services/tasks.ts";
 import type { Node, Service, Task } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { nodesForTemplates } from "../facts/nodes/node-constraints.ts";
 import type { AttemptLog } from "../protocol/log-calls.ts";
 
 /** A log must match every field that is set. */

@@ -1,8 +1,8 @@
 // Decides which nodes are at fault when agents cannot connect to each other over the mesh, the network between nodes. A
 // single agent cannot decide that, because its peer may be down or the peer's firewall may drop the packets. Pure.
 
-import { hasIpv6Endpoint } from "../facts/nodes/nodes.ts";
 import type { NodeId } from "../base/ids.ts";
+import { hasIpv6Endpoint } from "../facts/nodes/nodes.ts";
 import type { Node, NodeStatus } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 

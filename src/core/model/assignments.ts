@@ -1,12 +1,12 @@
 // Defines assignments: the document that lists the tasks that a node must run. It consists of sections with a content
 // hash each, so that only changed sections are sent. The agent stores it on disk before acting on it. Pure.
 
-import type { IngressChoice } from "./nodes/ingress-label.ts";
-import type { Lineage } from "./volumes/data-history.ts";
-import type { DocumentVersion } from "./nodes/document-version.ts";
 import type { NodeId, ServiceId, TaskId } from "../base/ids.ts";
+import type { DocumentVersion } from "./nodes/document-version.ts";
+import type { IngressChoice } from "./nodes/ingress-label.ts";
 import type { LogRetention } from "./nodes/log-retention.ts";
 import type { DesiredState, HostPort, TaskStatus } from "./records.ts";
+import type { ImageVolumes } from "./services/mounts.ts";
 import type {
   ContainerSpec,
   HealthSpec,
@@ -14,7 +14,7 @@ import type {
   ResourceSpec,
   RestartPolicy,
 } from "./services/service-spec.ts";
-import type { ImageVolumes } from "./services/mounts.ts";
+import type { Lineage } from "./volumes/data-history.ts";
 import type { WantedFiles } from "./volumes/sent-files.ts";
 
 /** All data that the agent needs to run one task without the coordinator. */

@@ -1,11 +1,11 @@
 // Defines the report that a node sends before it accepts a coordinator that was restored from a backup. The node may
 // have newer data than the backup, so it reports its epochs, tasks and routes. Types only.
 
-import type { ImagePush } from "./services/image.ts";
+import type { TaskAssignment } from "./assignments.ts";
+import type { RoutesSection } from "./network/routes.ts";
 import type { EpochHistory } from "./nodes/lease.ts";
 import type { TaskStatus } from "./records.ts";
-import type { RoutesSection } from "./network/routes.ts";
-import type { TaskAssignment } from "./assignments.ts";
+import type { ImagePush } from "./services/image.ts";
 
 export type NodeStateReport = {
   /**

@@ -3,24 +3,28 @@
 // assigned state (Rollout, Task). Sessions with agents write the observed state (TaskStatus, NodeStatus). Only desired
 // records have an `index`. The index increases with each change of the record and serves as the ETag. Pure.
 
-import type { IngressSpec, TrustedProxies } from "./network/ingress.ts";
 import type { TaskFailureCause, TaskState } from "#contract/base/constants.ts";
 import type { StackInputs, StackProject, VersionSource } from "#contract/services/service-spec.ts";
-import type { AcmeAccount, CertificateAuthority, Certificate } from "./network/certificate.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "../base/ids.ts";
+import type { StackGrants } from "./access/grants.ts";
+import type { LimitSetting } from "./access/limits.ts";
+import type { RegistryLogin } from "./access/registry-login.ts";
+import type { Secret, SecretValue } from "./access/secret.ts";
+import type { NotificationChannel } from "./cluster/notification-channel.ts";
+import type { RestoreRecord } from "./cluster/restore.ts";
+import type { AcmeAccount, CertificateAuthority, Certificate } from "./network/certificate.ts";
+import type { IngressSpec, TrustedProxies } from "./network/ingress.ts";
+import type { MeshEndpoint } from "./network/mesh-endpoint.ts";
+import type { PublishedPort } from "./network/published-port.ts";
+import type { JumpHost, RemovedNode, VolumeDeletion } from "./nodes/host-leftovers.ts";
+import type { LogRetention } from "./nodes/log-retention.ts";
+import type { NodeConditions } from "./nodes/node-conditions.ts";
+import type { NodeInvitation } from "./nodes/node-invitation.ts";
 import type { StoredImage } from "./services/image.ts";
 import type { JobRun, JobState } from "./services/job.ts";
-import type { JumpHost, RemovedNode, VolumeDeletion } from "./nodes/host-leftovers.ts";
-import type { MeshEndpoint } from "./network/mesh-endpoint.ts";
 import type { ImageVolumes, ConfigFile } from "./services/mounts.ts";
 import type { Move } from "./services/move.ts";
 import type { NamedConfig } from "./services/named-config.ts";
-import type { NodeConditions } from "./nodes/node-conditions.ts";
-import type { NotificationChannel } from "./cluster/notification-channel.ts";
-import type { PublishedPort } from "./network/published-port.ts";
-import type { RegistryLogin } from "./access/registry-login.ts";
-import type { RestoreRecord } from "./cluster/restore.ts";
-import type { Secret, SecretValue } from "./access/secret.ts";
 import type { Rollout, RolloutState, RolloutRequest } from "./services/rollout.ts";
 import type {
   Labels,
@@ -31,9 +35,9 @@ import type {
   ServiceSpec,
   VolumeSpec,
 } from "./services/service-spec.ts";
-import type { VolumeBackup } from "./volumes/volume-backup.ts";
-import type { VolumeReplica } from "./volumes/volume-replica.ts";
+import type { VolumeEdit } from "./volumes/sent-files.ts";
 import type { StagingLeftover } from "./volumes/staging-volume.ts";
+import type { VolumeBackup } from "./volumes/volume-backup.ts";
 import type {
   FolderPin,
   ImageVolumePin,
@@ -41,12 +45,8 @@ import type {
   UnreportedHost,
   VolumePin,
 } from "./volumes/volume-pin.ts";
+import type { VolumeReplica } from "./volumes/volume-replica.ts";
 import type { UnfinishedMove, VolumeTransfer } from "./volumes/volume-transfer.ts";
-import type { LogRetention } from "./nodes/log-retention.ts";
-import type { LimitSetting } from "./access/limits.ts";
-import type { StackGrants } from "./access/grants.ts";
-import type { NodeInvitation } from "./nodes/node-invitation.ts";
-import type { VolumeEdit } from "./volumes/sent-files.ts";
 
 export type Cluster = {
   readonly id: ClusterId;

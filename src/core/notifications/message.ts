@@ -2,8 +2,8 @@
 // as Discord or a webhook), so all channels get the same text. A last line says how many reports did not fit. Pure.
 
 import type { NotificationView } from "#contract/monitoring/notifications.ts";
-import type { FailureCause } from "#contract/services/services.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import type { FailureCause } from "#contract/services/services.ts";
 import type { Report } from "./due-reports.ts";
 import type { TrackedProblem } from "./tracked-problems.ts";
 

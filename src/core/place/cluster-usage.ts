@@ -2,14 +2,15 @@
 // builds its own `ClusterUsage` from the state and updates it with every placement, so that no node is overcommitted.
 // A plan asks about few services, so the tasks of a service are counted by node only on demand.
 
-import { companionGroups, type Member, membersOf } from "../facts/stacks/companions.ts";
-import { grantsOf } from "../grants/stack-scope.ts";
-import { type Sidecar, sidecarsByMainId } from "../facts/services/sidecars.ts";
-import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
-import { dataNodesOf, isGlobalService, pinOf, tiedNodesOf } from "../facts/volumes/copies.ts";
-import { failedAttempts, hasTerminated, hasReleasedResources } from "../facts/services/tasks.ts";
-import { ownValue } from "../base/own-value.ts";
 import type { NodeId, ServiceId, TaskId } from "../base/ids.ts";
+import { ownValue } from "../base/own-value.ts";
+import { type Sidecar, sidecarsByMainId } from "../facts/services/sidecars.ts";
+import { failedAttempts, hasTerminated, hasReleasedResources } from "../facts/services/tasks.ts";
+import { companionGroups, type Member, membersOf } from "../facts/stacks/companions.ts";
+import { dataNodesOf, isGlobalService, pinOf, tiedNodesOf } from "../facts/volumes/copies.ts";
+import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
+import { earlierDataNodesOf } from "../facts/volumes/removed-volumes.ts";
+import { grantsOf } from "../grants/stack-scope.ts";
 import type { VolumeDeletion } from "../model/nodes/host-leftovers.ts";
 import type { Node, ServiceVersion, Task, Volume } from "../model/records.ts";
 import { isNodeLocalVolume, type ResourceAmounts, type TaskTemplate } from "../model/services/service-spec.ts";
@@ -17,7 +18,6 @@ import { type State, versionKey } from "../model/world.ts";
 import { NodeAddresses } from "./node-addresses.ts";
 import { templateKeyOf, type NodeUsage, type PinnedVolume, type TaskCounts } from "./node-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
-import { earlierDataNodesOf } from "../facts/volumes/removed-volumes.ts";
 
 /** A node ranks last for a service version after this many failed attempts within FAILURE_WINDOW_MS. */
 const FAILURE_THRESHOLD = 3;

@@ -3,23 +3,8 @@
 // exclude nodes that cannot or must not run the task. A node that is merely a worse choice gets a lower rank instead
 // (ranking.ts). Pure.
 
-import { nodeOfPin, unpinnedLine } from "../facts/volumes/host-folders.ts";
-import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
-import { grantsOf } from "../grants/stack-scope.ts";
-import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
-import { engineDownCondition } from "../facts/nodes/nodes.ts";
-import { leaseMsOf } from "../facts/nodes/sites.ts";
-import { taskLeaseMs } from "../facts/services/tasks.ts";
-import { copyOn, dataNodesOf } from "../facts/volumes/copies.ts";
-import { hasOtherDataOn, isOnlyReplicaLeft } from "../facts/volumes/volume-replicas.ts";
-import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
-import { supports } from "../model/features.ts";
 import type { NodeId } from "../base/ids.ts";
-import type { ServiceVersion, Task } from "../model/records.ts";
-import { matchesStack } from "../model/services/stack-name.ts";
-import type { World } from "../model/world.ts";
-import { findUnsupportedFeature } from "../protocol/agent-features.ts";
-import { type SchedulingContext, unmetAffinity, violatedAntiAffinity } from "./scheduling-context.ts";
+import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
 import {
   describeUnmetConstraint,
   renderConstraint,
@@ -27,10 +12,25 @@ import {
   requiredLabel,
   supportsAnyPlatform,
 } from "../facts/nodes/constraint.ts";
-import type { ClusterUsage } from "./cluster-usage.ts";
 import { findUnmetConstraint, NOT_ON_EDGE_NODES } from "../facts/nodes/node-constraints.ts";
-import type { PlacementRequest } from "./placement-request.ts";
+import { engineDownCondition } from "../facts/nodes/nodes.ts";
+import { leaseMsOf } from "../facts/nodes/sites.ts";
+import { taskLeaseMs } from "../facts/services/tasks.ts";
+import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
+import { copyOn, dataNodesOf } from "../facts/volumes/copies.ts";
+import { nodeOfPin, unpinnedLine } from "../facts/volumes/host-folders.ts";
+import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
+import { hasOtherDataOn, isOnlyReplicaLeft } from "../facts/volumes/volume-replicas.ts";
+import { grantsOf } from "../grants/stack-scope.ts";
+import { supports } from "../model/features.ts";
+import type { ServiceVersion, Task } from "../model/records.ts";
+import { matchesStack } from "../model/services/stack-name.ts";
+import type { World } from "../model/world.ts";
+import { findUnsupportedFeature } from "../protocol/agent-features.ts";
+import type { ClusterUsage } from "./cluster-usage.ts";
 import { hostPortsFor, describeMissingResources, type NodeUsage } from "./node-usage.ts";
+import type { PlacementRequest } from "./placement-request.ts";
+import { type SchedulingContext, unmetAffinity, violatedAntiAffinity } from "./scheduling-context.ts";
 
 /** The reason why a node is not eligible, phrased for one node and for several. */
 export type FilterFailure = { readonly singular: string; readonly plural: string; readonly missingLabel?: NodeLabel };

@@ -1,6 +1,7 @@
 // Ranks nodes by what a task has to do with other services on a host. Companions (see companions.ts) are drawn
 // together, and the members of a cluster of databases are kept apart. Pure.
 
+import { findUnmetConstraint } from "../facts/nodes/node-constraints.ts";
 import type { Member } from "../facts/stacks/companions.ts";
 import {
   hostFoldersOf,
@@ -15,7 +16,6 @@ import {
 import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
 import type { TaskTemplate } from "../model/services/service-spec.ts";
 import type { State } from "../model/world.ts";
-import { findUnmetConstraint } from "../facts/nodes/node-constraints.ts";
 import type { NodeUsage, Score } from "./node-usage.ts";
 import { hasTasksOf, type SchedulingContext } from "./scheduling-context.ts";
 

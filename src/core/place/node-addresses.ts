@@ -2,8 +2,8 @@
 // reused as late as possible. Most nodes have plenty of room and get no task in a plan, so the table of their addresses
 // is built only on demand. Pure.
 
-import { nodesWithOutdatedRoutes } from "../facts/nodes/nodes.ts";
 import { parseCidr, renderAddress } from "../base/ip-address.ts";
+import { nodesWithOutdatedRoutes } from "../facts/nodes/nodes.ts";
 import type { Node, Task } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 

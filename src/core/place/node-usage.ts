@@ -1,14 +1,14 @@
 // Computes the allocated and free resources of one node: CPUs, memory, generic resources and host ports. Filters and
 // scores read them for every node that could take a task. Pure.
 
-import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/network/ports.ts";
-import { ownValue } from "../base/own-value.ts";
 import type { ServiceId, TaskId } from "../base/ids.ts";
+import { ownValue } from "../base/own-value.ts";
+import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/network/ports.ts";
 import type { GenericResourceIds, HostPort, Listener, Node, NodeStatus, Volume } from "../model/records.ts";
 import type { PortSpec, ResourceAmounts } from "../model/services/service-spec.ts";
+import type { VolumePin } from "../model/volumes/volume-pin.ts";
 import type { State } from "../model/world.ts";
 import type { NodeAddresses } from "./node-addresses.ts";
-import type { VolumePin } from "../model/volumes/volume-pin.ts";
 
 /**
  * One ranking criterion. `name` describes it to users. `isVolatile` marks a score that changes constantly. Such a

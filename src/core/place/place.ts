@@ -2,28 +2,28 @@
 // next task of the same service, because a placement changes only one node. Placing a thousand tasks therefore costs
 // little more than a thousand single-node checks. Pure.
 
-import { type FolderTie, folderTiesOf, nodeOfPin } from "../facts/volumes/host-folders.ts";
-import { engineDownCondition } from "../facts/nodes/nodes.ts";
-import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
-import { isOnlyReplicaLeft } from "../facts/volumes/volume-replicas.ts";
-import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
-import { type LockedVolume, lockedVolumes } from "../facts/volumes/volume-transfers.ts";
 import { compareText } from "../base/compare.ts";
 import type { NodeId } from "../base/ids.ts";
+import type { NodeLabel } from "../facts/nodes/constraint.ts";
+import { engineDownCondition } from "../facts/nodes/nodes.ts";
+import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
+import { type FolderTie, folderTiesOf, nodeOfPin } from "../facts/volumes/host-folders.ts";
+import { inheritedVolumesField } from "../facts/volumes/image-volumes.ts";
+import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
+import { isOnlyReplicaLeft } from "../facts/volumes/volume-replicas.ts";
+import { type LockedVolume, lockedVolumes } from "../facts/volumes/volume-transfers.ts";
 import { LEASE_MS } from "../model/nodes/lease.ts";
 import type { GenericResourceIds, HostPort, Node } from "../model/records.ts";
+import type { ImageVolumes } from "../model/services/mounts.ts";
 import type { FolderPin } from "../model/volumes/volume-pin.ts";
 import type { World } from "../model/world.ts";
-import { type SchedulingContext, schedulingContext, colocatedTask } from "./scheduling-context.ts";
-import type { NodeLabel } from "../facts/nodes/constraint.ts";
-import { isEligibleOnceConnected, type FilterFailure, filterFailure } from "./filters.ts";
 import type { ClusterUsage, RankedNodes } from "./cluster-usage.ts";
+import { isEligibleOnceConnected, type FilterFailure, filterFailure } from "./filters.ts";
 import { hostPortsFor, pickGenericIds, type NodeUsage } from "./node-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
 import { findPreemption, type Preemption } from "./preempt.ts";
 import { constrainedServices, nodeComparator, scoresOf, sortedByScores } from "./ranking.ts";
-import type { ImageVolumes } from "../model/services/mounts.ts";
-import { inheritedVolumesField } from "../facts/volumes/image-volumes.ts";
+import { type SchedulingContext, schedulingContext, colocatedTask } from "./scheduling-context.ts";
 
 export type Allocation = {
   readonly nodeId: NodeId;

@@ -1,16 +1,16 @@
 // Finds lower-priority tasks to stop so that a waiting task fits. Preemption only frees resources; placement rules
 // still apply. Each victim has a lower priority than the new task, so preemptions cannot form a cycle. Pure.
 
-import { hasReleasedResources } from "../facts/services/tasks.ts";
 import type { NodeId } from "../base/ids.ts";
+import { hasReleasedResources } from "../facts/services/tasks.ts";
 import type { Task } from "../model/records.ts";
 import type { TaskTemplate } from "../model/services/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
-import type { SchedulingContext } from "./scheduling-context.ts";
-import { isEligibleIfEmpty, filterFailure } from "./filters.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
+import { isEligibleIfEmpty, filterFailure } from "./filters.ts";
 import type { NodeUsage } from "./node-usage.ts";
 import { nodeComparator, scoresOf } from "./ranking.ts";
+import type { SchedulingContext } from "./scheduling-context.ts";
 
 export type Preemption = {
   readonly nodeId: NodeId;

@@ -3,16 +3,16 @@
 // Anti-affinity can forbid another service to share a node with this task. A node that such a service needs ranks
 // lower. So the result does not depend on the order in which tasks are placed. Pure.
 
+import { attributeOf } from "../facts/nodes/constraint.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { PlacementStrategy } from "../model/services/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
-import { type SchedulingContext, schedulingContext, hasTasksOf, countUnmetPreferences } from "./scheduling-context.ts";
-import { attributeOf } from "../facts/nodes/constraint.ts";
+import type { ClusterUsage } from "./cluster-usage.ts";
 import { isEligibleIfEmpty } from "./filters.ts";
 import { companionScores, networkFolderScores, peerScores } from "./host-scores.ts";
-import type { ClusterUsage } from "./cluster-usage.ts";
 import { type NodeUsage, reservedFraction, type Score } from "./node-usage.ts";
 import { placementRequest } from "./placement-request.ts";
+import { type SchedulingContext, schedulingContext, hasTasksOf, countUnmetPreferences } from "./scheduling-context.ts";
 
 type Strategy = (context: SchedulingContext) => readonly Score[];
 

@@ -3,19 +3,19 @@
 // until no move improves the placement. This file also finds services whose tasks all run on one node and would fail
 // together, and checks whether another node has room for those tasks. Pure.
 
-import { brokenLinksOf } from "../facts/stacks/companions.ts";
-import { dataOf } from "../facts/volumes/task-data.ts";
-import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
-import { isHealthy } from "../facts/services/tasks.ts";
 import { compareText } from "../base/compare.ts";
 import type { NodeId, ServiceId } from "../base/ids.ts";
+import { isHealthy } from "../facts/services/tasks.ts";
+import { brokenLinksOf } from "../facts/stacks/companions.ts";
+import { dataNodesOf, pinOf } from "../facts/volumes/copies.ts";
+import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
+import { dataOf } from "../facts/volumes/task-data.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import { isJobMode, isNodeLocalVolume, type TaskTemplate } from "../model/services/service-spec.ts";
 import { copyState, type MutableState, type State, versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "./cluster-usage.ts";
 import { findBetterNode } from "./place.ts";
 import { placementRequest } from "./placement-request.ts";
-import { dataNodesOf, pinOf } from "../facts/volumes/copies.ts";
 
 /**
  * The maximum number of passes over all tasks. Several passes are needed, because one move can make room for another.

@@ -1,13 +1,13 @@
 // Combines a placement request with the data that filters and scores need, so that it is looked up once for all nodes.
 // Also evaluates affinity, anti-affinity and co-location with other services. Pure.
 
-import { type FolderTie, folderTiesOf } from "../facts/volumes/host-folders.ts";
+import type { ServiceId } from "../base/ids.ts";
 import { engineDownCondition, isLost } from "../facts/nodes/nodes.ts";
-import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
 import { isOnShuttingDownNode, isOnLostNode } from "../facts/services/tasks.ts";
 import { dataNodesOf } from "../facts/volumes/copies.ts";
+import { type FolderTie, folderTiesOf } from "../facts/volumes/host-folders.ts";
+import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
 import { type LockedVolume, lockedVolumes } from "../facts/volumes/volume-transfers.ts";
-import type { ServiceId } from "../base/ids.ts";
 import type { VolumeDeletion } from "../model/nodes/host-leftovers.ts";
 import type { Task } from "../model/records.ts";
 import { desiredReplicas } from "../model/scale.ts";

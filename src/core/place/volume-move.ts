@@ -1,21 +1,21 @@
 // Checks a target node before volumes are moved to it: every service that mounts the volumes must be able to run there.
 // This avoids stopping a service for a move to a node that cannot run it. Pure.
 
-import { isHiddenFrom } from "../facts/access/confined-stacks.ts";
-import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
-import { mainSiteNodes } from "../facts/nodes/sites.ts";
-import { hasOtherDataOn, OTHER_DATA_REASON } from "../facts/volumes/volume-replicas.ts";
 import { compareText } from "../base/compare.ts";
 import type { NodeId, VolumeId } from "../base/ids.ts";
+import { isHiddenFrom } from "../facts/access/confined-stacks.ts";
+import { nodeName } from "../facts/nodes/nodes.ts";
+import { mainSiteNodes } from "../facts/nodes/sites.ts";
+import { specOf } from "../facts/services/current-version.ts";
+import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
+import { hasOtherDataOn, OTHER_DATA_REASON } from "../facts/volumes/volume-replicas.ts";
+import { mountsVolume } from "../facts/volumes/volume-users.ts";
 import type { Node, Volume } from "../model/records.ts";
 import { copyState, findCluster, versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "./cluster-usage.ts";
 import { explainPlacement, place, unavailabilityOf } from "./place.ts";
 import { placementRequest } from "./placement-request.ts";
 import { colocatedTask } from "./scheduling-context.ts";
-import { mountsVolume } from "../facts/volumes/volume-users.ts";
-import { nodeName } from "../facts/nodes/nodes.ts";
-import { specOf } from "../facts/services/current-version.ts";
 
 const FOREIGN_SERVICE_REASON = "a service of another stack needs the volume, and cannot run there";
 

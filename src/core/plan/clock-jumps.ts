@@ -1,9 +1,9 @@
 // Keeps timers correct when the wall clock jumps. It shifts the stored timestamps by the size of the jump, in the
 // commit that records the jump, so that delays and deadlines continue where they were. Pure.
 
+import { mapConditions } from "../model/nodes/node-conditions.ts";
 import type { Change, Cluster, NodeStatus, Task } from "../model/records.ts";
 import type { JobRun } from "../model/services/job.ts";
-import { mapConditions } from "../model/nodes/node-conditions.ts";
 import type { Rollout } from "../model/services/rollout.ts";
 import type { VolumeReplica } from "../model/volumes/volume-replica.ts";
 import { findCluster, type State } from "../model/world.ts";

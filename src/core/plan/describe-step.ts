@@ -1,8 +1,8 @@
 // Describes the steps of a plan to users, as log messages and events. Pure.
 
-import { taskName } from "../facts/services/tasks.ts";
 import type { NodeId, TaskId } from "../base/ids.ts";
 import { assertNever } from "../base/invariant.ts";
+import { taskName } from "../facts/services/tasks.ts";
 import type { EventDraft } from "../model/records.ts";
 import type { Rollout } from "../model/services/rollout.ts";
 import type { State } from "../model/world.ts";

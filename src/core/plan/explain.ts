@@ -1,10 +1,10 @@
 // Explains where a service's tasks can run. It applies the planner's filters and scores to every node, for a waiting
 // task or, if none is waiting, for one additional task. Pure.
 
-import { taskName } from "../facts/services/tasks.ts";
 import { compareText } from "../base/compare.ts";
 import type { NodeId } from "../base/ids.ts";
 import { invariant } from "../base/invariant.ts";
+import { taskName } from "../facts/services/tasks.ts";
 import type { Service, Task } from "../model/records.ts";
 import { versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "../place/cluster-usage.ts";

@@ -2,31 +2,17 @@
 // the steps were applied returns the remaining work, and eventually nothing. The result is deterministic, because
 // services and their slots (replicas) are processed in a fixed order and IDs break ties. Pure.
 
-import { runsBothVersions } from "../facts/services/rollouts.ts";
 import { compareText } from "../base/compare.ts";
-import { isServerlessFunction } from "../model/functions/function.ts";
 import { asId, type IdSource, type NodeId, type ServiceId } from "../base/ids.ts";
-import type { NextRunTime } from "../model/services/job.ts";
+import { runsBothVersions } from "../facts/services/rollouts.ts";
+import { isServerlessFunction } from "../model/functions/function.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
-import type { Rollout } from "../model/services/rollout.ts";
 import { desiredReplicas, isRunSkipped } from "../model/scale.ts";
+import type { NextRunTime } from "../model/services/job.ts";
+import type { Rollout } from "../model/services/rollout.ts";
 import { isJobMode } from "../model/services/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
-import { ClusterView, type UpToDateUntil } from "./view/cluster-view.ts";
-import { changedFolderPins } from "./tasks/folder-pins.ts";
-import { hostnamesToKeep } from "./tasks/kept-hostnames.ts";
 import { planJob } from "./jobs/job.ts";
-import {
-  releaseAddresses,
-  pruneConfigs,
-  pruneHistory,
-  pruneOrphans,
-  pruneSecrets,
-  planRemovedService,
-} from "./tasks/prune.ts";
-import { dropFinishedMoves, dropStuckMoves, MoveBudget } from "./tasks/moves.ts";
-import { PlanBuilder } from "./tasks/plan-builder.ts";
-import { stopObsoletePreparedTasks } from "./tasks/prepared.ts";
 import { isBrieflyInterrupted } from "./rollout/by-site.ts";
 import { planRollout } from "./rollout/rollout.ts";
 import {
@@ -37,10 +23,24 @@ import {
   type TaskSets,
   taskSetsOf,
 } from "./rollout/task-sets.ts";
-import { type EvaluatedTask, type ServiceSnapshot, type Slot, slotOf } from "./view/service-snapshot.ts";
+import { changedFolderPins } from "./tasks/folder-pins.ts";
+import { changedImageVolumePins } from "./tasks/image-volume-pins.ts";
+import { hostnamesToKeep } from "./tasks/kept-hostnames.ts";
+import { dropFinishedMoves, dropStuckMoves, MoveBudget } from "./tasks/moves.ts";
+import { PlanBuilder } from "./tasks/plan-builder.ts";
+import { stopObsoletePreparedTasks } from "./tasks/prepared.ts";
+import {
+  releaseAddresses,
+  pruneConfigs,
+  pruneHistory,
+  pruneOrphans,
+  pruneSecrets,
+  planRemovedService,
+} from "./tasks/prune.ts";
 import { planSlot } from "./tasks/slots.ts";
 import type { Step } from "./tasks/step.ts";
-import { changedImageVolumePins } from "./tasks/image-volume-pins.ts";
+import { ClusterView, type UpToDateUntil } from "./view/cluster-view.ts";
+import { type EvaluatedTask, type ServiceSnapshot, type Slot, slotOf } from "./view/service-snapshot.ts";
 
 export type Plan = {
   readonly steps: readonly Step[];

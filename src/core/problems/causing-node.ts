@@ -1,20 +1,20 @@
 // Finds the node whose failure causes a problem of a service, job or volume. The many problems that follow from
 // one lost node can then be shown as one incident. Pure.
 
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import type { FailureCause } from "#contract/services/services.ts";
+import type { NodeId } from "../base/ids.ts";
+import { findUnmetConstraint } from "../facts/nodes/node-constraints.ts";
+import { engineDownCondition, isLost } from "../facts/nodes/nodes.ts";
 import { currentVersion } from "../facts/services/current-version.ts";
+import { unmetDependency } from "../facts/services/dependencies.ts";
+import { dataNodesOf } from "../facts/volumes/copies.ts";
 import { folderTiesOf } from "../facts/volumes/host-folders.ts";
 import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
-import { dataNodesOf } from "../facts/volumes/copies.ts";
-import type { FailureCause } from "#contract/services/services.ts";
-import type { ClusterProblem } from "#contract/monitoring/status.ts";
-import { unmetDependency } from "../facts/services/dependencies.ts";
-import { engineDownCondition, isLost } from "../facts/nodes/nodes.ts";
 import { volumeReplicaOf } from "../facts/volumes/volume-replicas.ts";
 import { transferOf } from "../facts/volumes/volume-transfers.ts";
-import type { NodeId } from "../base/ids.ts";
 import type { Node, Service, Task, Volume } from "../model/records.ts";
 import type { World } from "../model/world.ts";
-import { findUnmetConstraint } from "../facts/nodes/node-constraints.ts";
 
 type CandidateNodeIds = readonly (NodeId | undefined)[];
 

@@ -1,8 +1,8 @@
 // Finds the problems of a certificate. davit renews the certificates that it obtained, so only user-supplied
 // certificates (source "own") are checked for expiry. Pure.
 
-import type { CertificateView } from "#contract/network/ingress.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import type { CertificateView } from "#contract/network/ingress.ts";
 import { quoteWord } from "../base/shell-word.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 

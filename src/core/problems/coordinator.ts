@@ -2,11 +2,11 @@
 // store that cannot be written. Pure.
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
-import { type DiskSpace, lowDiskReason } from "./disks.ts";
-import { createProblem, subjectOf } from "./problem.ts";
 import { bytesFreedBy, spareImages } from "../commands/images/image-space.ts";
 import { UPLOAD_RESERVE_BYTES } from "../model/services/image.ts";
 import type { State } from "../model/world.ts";
+import { type DiskSpace, lowDiskReason } from "./disks.ts";
+import { createProblem, subjectOf } from "./problem.ts";
 
 export type StorageStatus = {
   readonly hostName: string;

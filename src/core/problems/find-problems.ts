@@ -1,29 +1,29 @@
 // Finds the problems of the cluster for `davit status` and the dashboard. The input is the views (JSON objects) that
 // the API returns, so that a problem never contradicts those views. Pure.
 
-import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
 import type { StackGrantsView } from "#contract/access/grants.ts";
-import type { JobView } from "#contract/services/jobs.ts";
-import type { NodeView } from "#contract/nodes/nodes.ts";
-import type { NotificationChannelView } from "#contract/monitoring/notifications.ts";
-import type { ServiceView } from "#contract/services/services.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
+import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
+import type { NotificationChannelView } from "#contract/monitoring/notifications.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { JobView } from "#contract/services/jobs.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import type { VolumeDeletionView, VolumeView } from "#contract/volumes/volumes.ts";
-import type { JobRun } from "../model/services/job.ts";
-import type { Cluster, UserToken } from "../model/records.ts";
 import type { RegistryLogin } from "../model/access/registry-login.ts";
+import type { Cluster, UserToken } from "../model/records.ts";
+import type { JobRun } from "../model/services/job.ts";
+import type { ErrorsByRoute } from "../usage/route-errors.ts";
+import type { AgeMsOf } from "../volumes/data-advice.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
 import { channelProblems } from "./channels.ts";
 import { controllerProblems } from "./controllers.ts";
 import { storageProblems, type StorageStatus } from "./coordinator.ts";
-import type { AgeMsOf } from "../volumes/data-advice.ts";
 import { type CoordinatorFacts, findRuntimeFailures, nodeProblems } from "./nodes.ts";
 import { compareProblems } from "./order.ts";
 import { registryProblems } from "./registries.ts";
 import { restoreProblems } from "./restore.ts";
-import type { ErrorsByRoute } from "../usage/route-errors.ts";
 import { routeErrorProblems } from "./route-errors.ts";
 import { withUnservedRoutes } from "./routes.ts";
 import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";

@@ -1,16 +1,16 @@
 // Finds the problems of a node. Pure.
 
-import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
+import type { ConnectionFailure } from "../base/errors.ts";
+import { withBrackets } from "../base/ip-address.ts";
+import { quoteWord } from "../base/shell-word.ts";
 import { namesRejectionByProxy, onlyWaitsForReload } from "../facts/services/legacy-texts.ts";
 import type { CoordinatorPause } from "../lease/acceptance.ts";
-import type { ConnectionFailure } from "../base/errors.ts";
 import { conditionTexts, describeCondition } from "../model/nodes/node-conditions.ts";
 import { lowDiskReason } from "./disks.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
-import { quoteWord } from "../base/shell-word.ts";
-import { withBrackets } from "../base/ip-address.ts";
 
 export type CoordinatorFacts = {
   readonly coordinatorVersion: string;

@@ -2,6 +2,8 @@
 // host, or with all replicas on one node. Pure.
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import { ingressLineOf } from "../facts/network/traefik-routes.ts";
+import { findUnmetConstraint } from "../facts/nodes/node-constraints.ts";
 import { brokenLinksOf, type HostLink, type Member, membersOf } from "../facts/stacks/companions.ts";
 import {
   folderNodeNamesOf,
@@ -13,10 +15,8 @@ import {
 } from "../facts/volumes/host-folders.ts";
 import type { Service } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
-import { findUnmetConstraint } from "../facts/nodes/node-constraints.ts";
 import { singleNodeServices } from "../place/rebalance.ts";
 import { createProblem, subjectOf } from "./problem.ts";
-import { ingressLineOf } from "../facts/network/traefik-routes.ts";
 
 export function placementProblems(world: World, nowMs: number): readonly ClusterProblem[] {
   if (world.state.node.size < 2) return [];

@@ -1,8 +1,8 @@
 // Finds the registry logins that no longer work. Pure.
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
-import type { RegistryLogin } from "../model/access/registry-login.ts";
 import { quoteWord } from "../base/shell-word.ts";
+import type { RegistryLogin } from "../model/access/registry-login.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
 export function registryProblems({ id, username, refusal }: RegistryLogin): readonly ClusterProblem[] {

@@ -3,11 +3,11 @@
 // `davit restore` prints the same texts. Pure.
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
-import { functionStackName } from "../model/functions/function.ts";
-import { shortReference } from "../model/services/image.ts";
-import type { Cluster } from "../model/records.ts";
-import type { MissingItem, RestoreRecord } from "../model/cluster/restore.ts";
 import { ADD_AGAIN_WARNING, addAgainCommand } from "../facts/volumes/add-again.ts";
+import type { MissingItem, RestoreRecord } from "../model/cluster/restore.ts";
+import { functionStackName } from "../model/functions/function.ts";
+import type { Cluster } from "../model/records.ts";
+import { shortReference } from "../model/services/image.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
 /** Limits the names in a message, so that it stays readable in a cluster with many jobs. */

@@ -1,7 +1,7 @@
 // Reports a service whose tasks count as healthy, but answer nearly all requests of a route with a 5xx status. Pure.
 
-import type { ServiceView } from "#contract/services/services.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import { routeKey } from "../model/network/ingress.ts";
 import { type ErrorsByRoute, isFailing } from "../usage/route-errors.ts";
 import { createProblem, subjectOf } from "./problem.ts";

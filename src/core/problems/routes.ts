@@ -1,8 +1,8 @@
 // Makes the problem of a service an error if one of its routes has no task that listens, even if all tasks are healthy.
 // The problem keeps its kind and ID, so that one outage is reported once. Pure.
 
-import type { ServiceView } from "#contract/services/services.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 
 export function withUnservedRoutes(problem: ClusterProblem, service: ServiceView): ClusterProblem {
   const { unservedRoutes: [first, ...others] = [], hasFailedUpdate, isCrashLoop } = service.problem ?? {};

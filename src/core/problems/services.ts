@@ -1,14 +1,14 @@
 // Finds the problems of a service or a job. Pure.
 
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { JobView } from "#contract/services/jobs.ts";
 import type { ServiceView } from "#contract/services/services.ts";
-import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
+import { optionalField } from "../base/optional-field.ts";
 import { hasLegacyAdoptionReason } from "../facts/services/legacy-texts.ts";
 import { isImageFailure } from "../facts/services/tasks.ts";
-import type { JobRun } from "../model/services/job.ts";
-import { optionalField } from "../base/optional-field.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
+import type { JobRun } from "../model/services/job.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 import { deployAgainRemedy } from "./restore.ts";
 

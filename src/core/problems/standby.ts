@@ -1,9 +1,9 @@
 // Finds the problems of a cluster with a standby coordinator: the standby is lost, or it would be unable to take over,
 // or to reach all nodes afterwards. Pure.
 
-import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import { supports } from "../model/features.ts";
 import type { Cluster } from "../model/records.ts";
 import { lacksNodesForWitness } from "../pair/status.ts";

@@ -4,10 +4,10 @@
 
 import type { StackGrantsView } from "#contract/access/grants.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import { quoteWord } from "../base/shell-word.ts";
 import { DEFAULT_TOKEN_LIFETIME_S, isActiveToken } from "../commands/access/tokens.ts";
 import { countsInOldTasks, renderGrants } from "../model/access/grants.ts";
 import type { UserToken } from "../model/records.ts";
-import { quoteWord } from "../base/shell-word.ts";
 import { matchesStack } from "../model/services/stack-name.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 

@@ -3,7 +3,6 @@
 
 import type { VolumeBackupView } from "#contract/volumes/backups.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
-import { formatRoundedDuration } from "../facts/services/rollouts.ts";
 import {
   addRepositoryNodeRemedy,
   DAMAGE_ADVICE,
@@ -12,6 +11,7 @@ import {
   indicatesRepositoryDamage,
   isRepositoryMissing,
 } from "../backups/volume-backups.ts";
+import { formatRoundedDuration } from "../facts/services/rollouts.ts";
 import type { AgeMsOf } from "../volumes/data-advice.ts";
 import type { ProblemDetails } from "./problem.ts";
 

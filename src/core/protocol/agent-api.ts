@@ -3,10 +3,10 @@
 // optional fields, and never change existing ones.
 
 import type { PeerMeasurement } from "../mesh/evaluate-peer.ts";
-import type { DataHistory } from "../model/volumes/data-history.ts";
-import type { CurrentListener } from "../model/records.ts";
 import type { NodeTrafficStats } from "../model/network/traffic-stats.ts";
 import type { UsageReading } from "../model/nodes/usage-counters.ts";
+import type { CurrentListener } from "../model/records.ts";
+import type { DataHistory } from "../model/volumes/data-history.ts";
 import type {
   CheckImageRequest,
   PruneImagesResponse,

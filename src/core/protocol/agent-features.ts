@@ -2,14 +2,14 @@
 // the features that it uses. So a cluster keeps working while it is upgraded node by node. Pure.
 
 import { PROBES } from "#contract/base/constants.ts";
+import { secretUses } from "../model/access/secret.ts";
 import { type Build, type Feature, supports } from "../model/features.ts";
 import { FILE_VARIABLES, functionHas } from "../model/functions/function-files.ts";
 import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/functions/function.ts";
 import { isClusterImage } from "../model/services/image.ts";
-import { secretUses } from "../model/access/secret.ts";
+import { isProgram } from "../model/services/program.ts";
 import type { ProbeKind, TaskTemplate } from "../model/services/service-spec.ts";
 import { storedFoldersOf } from "../model/volumes/stored-folder.ts";
-import { isProgram } from "../model/services/program.ts";
 
 /** A feature's name for users, and what an agent must support for it. */
 type FeatureRequirement = { readonly needs: Feature | number; readonly feature: string };

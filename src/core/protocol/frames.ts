@@ -2,13 +2,13 @@
 // codec.ts). In the handshake, the agent sends `challenge`, the coordinator sends `open`, and the agent replies with
 // `welcome` or `refuse`. Frames then flow both ways until one side closes.
 
-import type { DocumentVersion } from "../model/nodes/document-version.ts";
 import type { ServiceId } from "../base/ids.ts";
+import type { AssignmentsDelta } from "../model/assignments.ts";
+import type { RoutesDelta } from "../model/network/routes.ts";
+import type { DocumentVersion } from "../model/nodes/document-version.ts";
 import type { EpochHistory } from "../model/nodes/lease.ts";
 import type { ConditionName } from "../model/nodes/node-conditions.ts";
 import type { NodeStatus, TaskStatus } from "../model/records.ts";
-import type { RoutesDelta } from "../model/network/routes.ts";
-import type { AssignmentsDelta } from "../model/assignments.ts";
 import type { NodeMetrics } from "../model/world.ts";
 import type { StoredVote, VoteAction } from "../pair/vote-store.ts";
 

@@ -2,13 +2,13 @@
 // `volumeOperation`, which streams bytes in both directions and ends the operation when the connection closes. The first
 // input frame holds the request as JSON, and the exit frame holds the outcome.
 
+import type { ErrorCode, ErrorKind } from "../base/errors.ts";
 import { nodeSupports } from "../model/features.ts";
 import type { VolumeTransfer } from "../model/volumes/volume-transfer.ts";
 import type { State } from "../model/world.ts";
 import type { BackupOperations } from "./backup-calls.ts";
-import type { ErrorCode, ErrorKind } from "../base/errors.ts";
-import type { TransferOperations } from "./volume-transfer-calls.ts";
 import type { MomentOperations } from "./moment-calls.ts";
+import type { TransferOperations } from "./volume-transfer-calls.ts";
 
 /** Maps the name of each operation to its `request` and `result`. */
 type Operations = BackupOperations & MomentOperations & TransferOperations;

@@ -4,8 +4,8 @@
 // files that a deployment has sent. Data only.
 
 import type { DataHistory, Lineage } from "../model/volumes/data-history.ts";
-import type { BackupNote } from "../model/volumes/volume-backup.ts";
 import type { CopyContent, KnownFiles } from "../model/volumes/sent-files.ts";
+import type { BackupNote } from "../model/volumes/volume-backup.ts";
 
 /** A Docker volume on a node. */
 export type StoredVolume = {

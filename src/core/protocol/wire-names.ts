@@ -1,8 +1,8 @@
 // Lists the frame types and fields whose names on the wire differ from their names in the code. Agents of earlier
 // releases use the same frames, so the names on the wire never change. Pure.
 
-import type { NodeStateReport } from "../model/node-state-report.ts";
 import { createNameTranslator, type SerializedNames } from "../base/serialized-names.ts";
+import type { NodeStateReport } from "../model/node-state-report.ts";
 import type { Frame } from "./frames.ts";
 
 const NODE_FIELDS = { fields: { networkError: "networkTrouble" } } as const;

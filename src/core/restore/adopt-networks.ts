@@ -2,8 +2,8 @@
 
 import { deepEqual } from "../base/canonical.ts";
 import type { ServiceId } from "../base/ids.ts";
-import type { Network } from "../model/records.ts";
 import type { NetworkOwnership, RoutesSection } from "../model/network/routes.ts";
+import type { Network } from "../model/records.ts";
 import { buildNetworkSection } from "../routes/cluster-routes.ts";
 import type { AdoptionBuilder } from "./draft.ts";
 import { serviceRoutesOf } from "./reports.ts";

@@ -2,21 +2,21 @@
 // adopts them: it creates records for the tasks, their version and their volumes, and raises the replica count. A
 // service that is not in the backup is recreated from the task assignments that its nodes report. Pure.
 
-import { deploymentKey } from "../facts/services/jobs.ts";
-import { needsVirtualAddress, createAddressAllocator } from "../commands/network/service-address.ts";
-import { versionsOf } from "../facts/services/versions.ts";
+import { templateValues } from "../assignments/assignments.ts";
 import type { NodeId, ServiceId } from "../base/ids.ts";
+import { optionalField } from "../base/optional-field.ts";
+import { needsVirtualAddress, createAddressAllocator } from "../commands/network/service-address.ts";
+import { deploymentKey } from "../facts/services/jobs.ts";
+import { versionsOf } from "../facts/services/versions.ts";
+import type { TaskAssignment } from "../model/assignments.ts";
+import type { RoutesSection, ServiceRoutes } from "../model/network/routes.ts";
+import type { Service, ServiceVersion, Task } from "../model/records.ts";
+import { FENCING_TOKEN_VARIABLE } from "../model/services/fencing-token.ts";
 import { splitDigest } from "../model/services/image.ts";
 import { type JobRun, type JobState, runKey } from "../model/services/job.ts";
-import { FENCING_TOKEN_VARIABLE } from "../model/services/fencing-token.ts";
-import { optionalField } from "../base/optional-field.ts";
-import type { Service, ServiceVersion, Task } from "../model/records.ts";
-import type { RoutesSection, ServiceRoutes } from "../model/network/routes.ts";
 import { isJobMode, type ServiceMode } from "../model/services/service-spec.ts";
 import { specHashes } from "../model/services/spec-hash.ts";
-import type { TaskAssignment } from "../model/assignments.ts";
 import { versionKey } from "../model/world.ts";
-import { templateValues } from "../assignments/assignments.ts";
 import { adoptNetworks } from "./adopt-networks.ts";
 import { adoptVolumes } from "./adopt-volumes.ts";
 import type { AdoptionBuilder } from "./draft.ts";

@@ -1,25 +1,25 @@
 // Derives the location of volume data from the running tasks after a restore, because a volume may have been created or
 // moved since the backup. No task may start on stale data. Pure.
 
-import { hasConfinedWriter } from "../facts/access/confined-stacks.ts";
-import { nodesWith, pinOf, tiedNodesOf } from "../facts/volumes/copies.ts";
+import { deepEqual } from "../base/canonical.ts";
+import type { NodeId } from "../base/ids.ts";
 import { ChangeSet } from "../commands/base/change-set.ts";
 import { stopTasksOnNodes } from "../commands/volumes/volumes.ts";
+import { hasConfinedWriter } from "../facts/access/confined-stacks.ts";
+import { nodesWith, pinOf, tiedNodesOf } from "../facts/volumes/copies.ts";
 import { fitsOneStack } from "../grants/stack-scope.ts";
-import { deepEqual } from "../base/canonical.ts";
-import { includesGeneration } from "../model/volumes/data-history.ts";
-import type { NodeId } from "../base/ids.ts";
+import type { TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
 import type { Service, Volume } from "../model/records.ts";
 import { isNodeLocalVolume } from "../model/services/service-spec.ts";
-import type { TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
+import { includesGeneration } from "../model/volumes/data-history.ts";
 import type { VolumePin } from "../model/volumes/volume-pin.ts";
 import { type State, volumeByName } from "../model/world.ts";
+import { putPin } from "../volumes/copy-list.ts";
+import { makeCurrent } from "../volumes/make-current.ts";
+import { observe } from "../volumes/observe.ts";
 import type { AdoptionBuilder } from "./draft.ts";
 import { declaredVolumeName } from "./reconstruct-container.ts";
 import { confinedStacksOf, majorityRoutes, type NodeReports, type ReportedTask } from "./reports.ts";
-import { makeCurrent } from "../volumes/make-current.ts";
-import { observe } from "../volumes/observe.ts";
-import { putPin } from "../volumes/copy-list.ts";
 
 type DriverSettings = Pick<Volume, "driver" | "driverOpts">;
 

@@ -4,18 +4,18 @@
 
 import { stateRank } from "../assignments/merge-status.ts";
 import { previewExpiries } from "../commands/stacks/previews.ts";
-import { mountsVolume } from "../facts/volumes/volume-users.ts";
 import { volumesWithExposedCommands } from "../confinement/token-content.ts";
 import { nodeName } from "../facts/nodes/nodes.ts";
-import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
 import { leasedTasks, serviceNameOf, hasTerminated } from "../facts/services/tasks.ts";
-import type { Change, Service, Task, TaskStatus } from "../model/records.ts";
+import { ADD_AGAIN_WARNING, addAgainCommand } from "../facts/volumes/add-again.ts";
+import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
+import { mountsVolume } from "../facts/volumes/volume-users.ts";
 import type { MeshNode, RoutesSection } from "../model/network/routes.ts";
+import type { Change, Service, Task, TaskStatus } from "../model/records.ts";
 import { withoutIdleReplicas } from "../model/scale.ts";
 import { isJobMode } from "../model/services/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { deleteTaskRecords } from "../plan/tasks/step.ts";
-import { ADD_AGAIN_WARNING, addAgainCommand } from "../facts/volumes/add-again.ts";
 import { adoptNetworkOwners } from "./adopt-networks.ts";
 import { adoptService } from "./adopt-service.ts";
 import { disownSharedVolumes, hasSameDriver } from "./adopt-volumes.ts";

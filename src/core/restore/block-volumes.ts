@@ -3,13 +3,13 @@
 // `unreportedHosts` lists the hosts that joined after the backup was made. This file also cancels the volume operations
 // that were in progress at the time of the backup, and pauses the removal of old snapshots. Pure.
 
-import { mayHaveDataOf } from "../facts/volumes/volume-users.ts";
 import { withoutBrackets } from "../base/ip-address.ts";
 import { clusterOf } from "../facts/nodes/nodes.ts";
 import { mainSiteNodes } from "../facts/nodes/sites.ts";
 import { unfinishedMovesOf } from "../facts/volumes/staging-volumes.ts";
-import type { Change } from "../model/records.ts";
+import { mayHaveDataOf } from "../facts/volumes/volume-users.ts";
 import type { MeshNode } from "../model/network/routes.ts";
+import type { Change } from "../model/records.ts";
 import type { VolumeBackup } from "../model/volumes/volume-backup.ts";
 import type { UnreportedHost } from "../model/volumes/volume-pin.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";

@@ -4,9 +4,11 @@
 // leaves the others alone. Pure.
 
 import { imageReferencesToKeep } from "../commands/images/images.ts";
-import { currentVersion } from "../facts/services/current-version.ts";
 import { isEdgeNode } from "../facts/nodes/sites.ts";
+import { currentVersion } from "../facts/services/current-version.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
+import type { MissingImage } from "../model/cluster/restore.ts";
+import type { Change } from "../model/records.ts";
 import {
   isClusterImage,
   referenceHasName,
@@ -15,8 +17,6 @@ import {
   splitDigest,
 } from "../model/services/image.ts";
 import type { ImagePush, StoredImage } from "../model/services/image.ts";
-import type { Change } from "../model/records.ts";
-import type { MissingImage } from "../model/cluster/restore.ts";
 import type { State } from "../model/world.ts";
 import { type NodeReports, tasksOfUnknownVersions } from "./reports.ts";
 

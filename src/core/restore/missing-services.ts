@@ -2,17 +2,18 @@
 // tasks ("adoption"). The nodes' routes (their network configuration) list every service, including jobs and services
 // scaled to zero, but contain no specs. So such services can be reported, but not reconstructed. Pure.
 
-import { versionsOf } from "../facts/services/versions.ts";
+import { deepEqual } from "../base/canonical.ts";
+import type { ServiceId } from "../base/ids.ts";
+import { DASHBOARD_SERVICE_ID } from "../facts/access/dashboard.ts";
 import { currentVersion } from "../facts/services/current-version.ts";
 import { usedConfigIds } from "../facts/services/used-configs.ts";
+import { versionsOf } from "../facts/services/versions.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
-import { deepEqual } from "../base/canonical.ts";
-import { DASHBOARD_SERVICE_ID } from "../facts/access/dashboard.ts";
-import { functionStackName, isServerlessFunction } from "../model/functions/function.ts";
-import type { ServiceId } from "../base/ids.ts";
-import type { Service } from "../model/records.ts";
 import type { MissingService, ServiceUses } from "../model/cluster/restore.ts";
+import { functionStackName, isServerlessFunction } from "../model/functions/function.ts";
 import type { IngressRoutes, RoutesSection, ServiceRoutes } from "../model/network/routes.ts";
+import type { Service } from "../model/records.ts";
+import { withoutOneOffSuffix } from "../model/services/one-off-name.ts";
 import { isJobMode } from "../model/services/service-spec.ts";
 import { storedFoldersOf } from "../model/volumes/stored-folder.ts";
 import type { State } from "../model/world.ts";
@@ -26,7 +27,6 @@ import {
   serviceRoutesOf,
   tasksOfUnknownVersions,
 } from "./reports.ts";
-import { withoutOneOffSuffix } from "../model/services/one-off-name.ts";
 
 type ComparisonInput = {
   readonly backup: State;

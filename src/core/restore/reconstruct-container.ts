@@ -3,10 +3,10 @@
 // task's slot number. This file undoes both. Otherwise a new task in another slot would get the values of an existing
 // task. Pure.
 
-import { mountedVolumeName } from "../facts/volumes/per-replica-volumes.ts";
-import type { ContainerSpec, Mount, VolumeMount } from "../model/services/service-spec.ts";
-import type { TaskAssignment } from "../model/assignments.ts";
 import { fillTemplate, type TemplateValues } from "../assignments/templates.ts";
+import { mountedVolumeName } from "../facts/volumes/per-replica-volumes.ts";
+import type { TaskAssignment } from "../model/assignments.ts";
+import type { ContainerSpec, Mount, VolumeMount } from "../model/services/service-spec.ts";
 
 /** A task's assignment and the values of its placeholders. */
 export type AssignedTask = { readonly assignment: TaskAssignment; readonly values: TemplateValues };

@@ -3,12 +3,13 @@
 // constrained to their current nodes until the service is deployed again. That deployment has the same template hash
 // and replaces no task. Pure.
 
-import { FENCING_TOKEN_VARIABLE } from "../model/services/fencing-token.ts";
 import type { NodeId } from "../base/ids.ts";
 import { optionalField } from "../base/optional-field.ts";
+import type { TaskAssignment } from "../model/assignments.ts";
 import type { PublishedPort } from "../model/network/published-port.ts";
-import type { GenericResourceIds } from "../model/records.ts";
 import type { IngressRoutes, ServiceRoutes } from "../model/network/routes.ts";
+import type { GenericResourceIds } from "../model/records.ts";
+import { FENCING_TOKEN_VARIABLE } from "../model/services/fencing-token.ts";
 import type {
   ContainerSpec,
   PortSpec,
@@ -17,7 +18,6 @@ import type {
   TaskTemplate,
 } from "../model/services/service-spec.ts";
 import { DEFAULT_UPDATE_POLICY } from "../model/services/update-policy.ts";
-import type { TaskAssignment } from "../model/assignments.ts";
 import { type AssignedTask, reconstructContainer } from "./reconstruct-container.ts";
 
 /**

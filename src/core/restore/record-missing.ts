@@ -1,17 +1,17 @@
 // Records the services, secrets and images that nodes report but the restored state still lacks. `davit status`
 // shows this record, and deployments use it to refuse an older image or an older value of a secret. Pure.
 
+import { canonicalJson } from "../base/canonical.ts";
 import { findSecretByName } from "../commands/access/secret-values.ts";
-import { mountsVolume } from "../facts/volumes/volume-users.ts";
 import { hasConfinedWriter } from "../facts/access/confined-stacks.ts";
+import { DASHBOARD_SERVICE_ID } from "../facts/access/dashboard.ts";
 import { itemsMissingAfterRestore } from "../facts/cluster/missing-items.ts";
 import { clusterOf } from "../facts/nodes/nodes.ts";
-import { canonicalJson } from "../base/canonical.ts";
-import { DASHBOARD_SERVICE_ID } from "../facts/access/dashboard.ts";
-import type { Change } from "../model/records.ts";
+import { mountsVolume } from "../facts/volumes/volume-users.ts";
+import { secretUses } from "../model/access/secret.ts";
 import type { MissingSecret, MissingService, RestoreRecord } from "../model/cluster/restore.ts";
 import type { RoutesSection } from "../model/network/routes.ts";
-import { secretUses } from "../model/access/secret.ts";
+import type { Change } from "../model/records.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";
 import { describeUndetectableChanges, groupMissing } from "../problems/restore.ts";
 import type { Adoption } from "./adopt.ts";

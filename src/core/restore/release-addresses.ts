@@ -2,18 +2,18 @@
 // have taken it. This file removes it from the restored service, which would otherwise get the other's requests.
 // Its earlier versions lose it too, so that no rollback brings it back. Pure.
 
-import { INGRESS_PORTS } from "../commands/checks/check-ingress.ts";
-import { versionsOf } from "../facts/services/versions.ts";
-import { hasConfinedWriter } from "../facts/access/confined-stacks.ts";
-import { currentVersion } from "../facts/services/current-version.ts";
-import { clusterOf } from "../facts/nodes/nodes.ts";
-import { type HostPortBinding, PortClaims } from "../facts/network/ports.ts";
-import { DASHBOARD_SERVICE_ID } from "../facts/access/dashboard.ts";
 import type { ServiceId } from "../base/ids.ts";
+import { INGRESS_PORTS } from "../commands/checks/check-ingress.ts";
+import { hasConfinedWriter } from "../facts/access/confined-stacks.ts";
+import { DASHBOARD_SERVICE_ID } from "../facts/access/dashboard.ts";
+import { type HostPortBinding, PortClaims } from "../facts/network/ports.ts";
+import { clusterOf } from "../facts/nodes/nodes.ts";
+import { currentVersion } from "../facts/services/current-version.ts";
+import { versionsOf } from "../facts/services/versions.ts";
 import { coversHost, type IngressSpec, routeKey } from "../model/network/ingress.ts";
 import { portUnlessRange } from "../model/network/published-port.ts";
-import type { Service } from "../model/records.ts";
 import type { RoutesSection, ServiceRoutes } from "../model/network/routes.ts";
+import type { Service } from "../model/records.ts";
 import type { PortSpec } from "../model/services/service-spec.ts";
 import { specHashes } from "../model/services/spec-hash.ts";
 import type { AdoptionBuilder } from "./draft.ts";

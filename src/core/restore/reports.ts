@@ -2,12 +2,12 @@
 // tasks. Information about other nodes counts only if a majority agrees, so that one broken or hostile node cannot
 // change services elsewhere. Pure.
 
-import { isEdgeNode } from "../facts/nodes/sites.ts";
-import type { NodeStateReport } from "../model/node-state-report.ts";
 import type { NodeId, ServiceId } from "../base/ids.ts";
-import type { Node, TaskStatus } from "../model/records.ts";
-import type { IngressRoutes, RoutesSection, ServiceRoutes } from "../model/network/routes.ts";
+import { isEdgeNode } from "../facts/nodes/sites.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
+import type { IngressRoutes, RoutesSection, ServiceRoutes } from "../model/network/routes.ts";
+import type { NodeStateReport } from "../model/node-state-report.ts";
+import type { Node, TaskStatus } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
 
 /** The reports of the nodes that responded. */

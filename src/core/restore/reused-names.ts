@@ -1,15 +1,15 @@
 // After the coordinator's backup was made, a confined stack may have removed a volume, secret or network, and another
 // stack may have created one of the same name. This file keeps the restored confined stack away from it. Pure.
 
-import { mountsVolume } from "../facts/volumes/volume-users.ts";
+import { hasConfinedWriter } from "../facts/access/confined-stacks.ts";
 import { currentVersion } from "../facts/services/current-version.ts";
+import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
+import { mountsVolume } from "../facts/volumes/volume-users.ts";
 import { versionViolations } from "../grants/missing-grants.ts";
 import { StackScope } from "../grants/stack-scope.ts";
-import { hasConfinedWriter } from "../facts/access/confined-stacks.ts";
-import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
+import { secretUses } from "../model/access/secret.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
 import type { Service, Volume } from "../model/records.ts";
-import { secretUses } from "../model/access/secret.ts";
 import { type State, versionKey } from "../model/world.ts";
 import type { AdoptionBuilder } from "./draft.ts";
 import { majorityRoutes, type NodeReports, tasksInReports, tasksOfUnknownVersions } from "./reports.ts";

@@ -1,9 +1,9 @@
 // Chooses the relay: the gateway that forwards packets between sites. The choice depends only on committed records, so
 // a new coordinator makes the same one. Pure.
 
+import type { NodeId } from "../base/ids.ts";
 import { isStoredAsLost } from "../facts/nodes/nodes.ts";
 import { gatewaysOf, hasReached, isEdgeNode } from "../facts/nodes/sites.ts";
-import type { NodeId } from "../base/ids.ts";
 import type { Node } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 

@@ -1,12 +1,12 @@
 // Builds the sections of the routes (the network configuration sent to nodes) that describe the mesh (the network
 // between nodes) and the Compose networks. Pure.
 
-import { DEFAULT_MESH_PORT, type Cluster, type Network, type Node } from "../model/records.ts";
-import type { MeshNode, MeshRoutes, NetworkRoutes } from "../model/network/routes.ts";
-import type { TrustedProxies } from "../model/network/ingress.ts";
 import { type Cidr, overlaps, parseCidr, renderCidr, withBrackets } from "../base/ip-address.ts";
+import type { TrustedProxies } from "../model/network/ingress.ts";
 import type { MeshEndpoint } from "../model/network/mesh-endpoint.ts";
+import type { MeshNode, MeshRoutes, NetworkRoutes } from "../model/network/routes.ts";
 import { meshAddress, nodeNumber, servicePool } from "../model/network/subnets.ts";
+import { DEFAULT_MESH_PORT, type Cluster, type Network, type Node } from "../model/records.ts";
 import { findCluster, type State } from "../model/world.ts";
 import { chooseRelay, onlyGatewaysOf } from "./choose-relay.ts";
 

@@ -3,8 +3,8 @@
 
 import { isInProgress } from "../facts/services/rollouts.ts";
 import { routeKey } from "../model/network/ingress.ts";
-import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { EarlierPort } from "../model/network/routes.ts";
+import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
 
 export function earlierPortsOf(state: State, service: Service, tasks: readonly Task[]): readonly EarlierPort[] {

@@ -1,11 +1,11 @@
 // Decides which tasks are endpoints of their service, and the state of each: "in" (gets new connections), "waiting"
 // (not ready) or "out" (draining). It uses committed records only. Pure.
 
+import type { NodeId } from "../base/ids.ts";
 import { isStoredAsLost } from "../facts/nodes/nodes.ts";
 import { hasReleasedResources } from "../facts/services/tasks.ts";
-import type { NodeId } from "../base/ids.ts";
-import type { Task } from "../model/records.ts";
 import type { EndpointState } from "../model/network/routes.ts";
+import type { Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
 /** Whether the routes must list the task: it has an address, its node was not removed, and its container may exist. */

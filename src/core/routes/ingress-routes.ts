@@ -3,14 +3,14 @@
 // section has a key. Pure.
 
 import type { ServiceId } from "../base/ids.ts";
-import type { Certificate } from "../model/network/certificate.ts";
 import { DASHBOARD_SERVICE_ID, dashboardOf, dashboardRoute } from "../facts/access/dashboard.ts";
+import type { Certificate } from "../model/network/certificate.ts";
 import { withSupportedErrorPages } from "../model/network/ingress.ts";
 import type { CertificateRoutes, ChallengeRoutes, IngressRoutes } from "../model/network/routes.ts";
-import { type State, versionKey } from "../model/world.ts";
 import type { Task } from "../model/records.ts";
-import { plannedGapOf } from "./planned-gap.ts";
+import { type State, versionKey } from "../model/world.ts";
 import { earlierPortsOf } from "./earlier-ports.ts";
+import { plannedGapOf } from "./planned-gap.ts";
 
 export const CHALLENGE_SECTION_KEY = "challenge";
 

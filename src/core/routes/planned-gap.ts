@@ -5,8 +5,8 @@
 import { isStoredAsLost } from "../facts/nodes/nodes.ts";
 import { isPausedByFailure } from "../facts/services/rollouts.ts";
 import { hasFailed, hasReleasedResources, hasTerminated } from "../facts/services/tasks.ts";
-import type { Service, Task } from "../model/records.ts";
 import type { IngressRoutes } from "../model/network/routes.ts";
+import type { Service, Task } from "../model/records.ts";
 import { desiredReplicas } from "../model/scale.ts";
 import type { State } from "../model/world.ts";
 

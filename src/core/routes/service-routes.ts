@@ -2,15 +2,16 @@
 // endpoints. A removed service stays listed until its last task has ended. Its tasks stay in their networks but get no
 // connections. Pure.
 
+import { compareText } from "../base/compare.ts";
+import type { ServiceId } from "../base/ids.ts";
+import { confinedPatternsOf, hasConfinedWriter } from "../facts/access/confined-stacks.ts";
 import { own } from "../grants/container-rules.ts";
 import { findMissingGrants } from "../grants/missing-grants.ts";
 import { StackScope } from "../grants/stack-scope.ts";
-import { confinedPatternsOf, hasConfinedWriter } from "../facts/access/confined-stacks.ts";
-import { compareText } from "../base/compare.ts";
-import type { ServiceId } from "../base/ids.ts";
-import type { ServiceVersion, Task } from "../model/records.ts";
 import { bindablePorts, isPort, publishedPortsOf, withoutIpv6Wildcard } from "../model/network/published-port.ts";
 import type { Endpoint, PolicyRule, ServiceRoutes } from "../model/network/routes.ts";
+import type { ServiceVersion, Task } from "../model/records.ts";
+import { withoutOneOffSuffix } from "../model/services/one-off-name.ts";
 import {
   type AllowedCaller,
   isJobMode,
@@ -20,7 +21,6 @@ import {
 } from "../model/services/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { isAbandoned, isEndpoint, endpointStatesOf } from "./endpoint-state.ts";
-import { withoutOneOffSuffix } from "../model/services/one-off-name.ts";
 
 const HOST_LABEL = /^[a-zA-Z0-9_-]+$/;
 const DOTTED_HOST = /^[\w-]+(\.[\w-]+)+$/;

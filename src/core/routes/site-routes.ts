@@ -2,13 +2,13 @@
 // stolen, and its link may be metered. So it learns only about its site's services and those that share a network with
 // them, and it gets private keys only for its site's services. Pure.
 
+import { assertNever } from "../base/invariant.ts";
+import { mayRunOn } from "../facts/nodes/node-constraints.ts";
 import { siteOf } from "../facts/nodes/sites.ts";
 import { certificateName } from "../model/network/ingress.ts";
-import { assertNever } from "../base/invariant.ts";
-import type { Node, Service } from "../model/records.ts";
 import type { RoutesSection, ServiceRoutes } from "../model/network/routes.ts";
+import type { Node, Service } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { mayRunOn } from "../facts/nodes/node-constraints.ts";
 
 /** How much of a section a site gets. A service that runs elsewhere comes without its published ports. */
 export type SectionShare = "whole" | "withoutPorts" | "none";

@@ -3,8 +3,8 @@
 
 import { DavitError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
-import type { Task } from "../model/records.ts";
 import type { Counters, TaskCounters, UsageReading } from "../model/nodes/usage-counters.ts";
+import type { Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
 const RESOURCE_COUNTERS = ["cpuSeconds", "memoryBytes", "receivedBytes", "sentBytes"] as const;

@@ -1,11 +1,11 @@
 // Computes the resource usage of nodes, tasks and services between two readings of each node. Pure.
 
 import type { UsageMetrics, UsageView } from "#contract/monitoring/usage.ts";
-import { taskName } from "../facts/services/tasks.ts";
 import { byName } from "../base/compare.ts";
+import { taskName } from "../facts/services/tasks.ts";
+import type { Counters, UsageReading } from "../model/nodes/usage-counters.ts";
 import type { Node } from "../model/records.ts";
 import { desiredReplicas } from "../model/scale.ts";
-import type { Counters, UsageReading } from "../model/nodes/usage-counters.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { metricsBetween, sumMetrics } from "./metrics.ts";
 import { assignedTasksInReading } from "./reading.ts";

@@ -2,23 +2,22 @@
 // the coordinator, no new task may use a volume until every node of the main site has answered or is confirmed dead.
 // Pure.
 
+import { deepEqual } from "../base/canonical.ts";
 import { ChangeSet } from "../commands/base/change-set.ts";
 import type { CommandContext, CommandOutcome } from "../commands/base/command.ts";
-import { remainingRemovedVolumesWithData } from "../commands/volumes/kept-volumes.ts";
 import { unreportedHostOf } from "../commands/nodes/node-data.ts";
+import { remainingRemovedVolumesWithData } from "../commands/volumes/kept-volumes.ts";
 import { hasConfinedWriter } from "../facts/access/confined-stacks.ts";
 import { clusterOf, nodeName, putCluster } from "../facts/nodes/nodes.ts";
-import { primaryNodeOf } from "../facts/volumes/volume-replicas.ts";
 import { hasRecordedData, tracksDataHistory } from "../facts/volumes/blocked-volumes.ts";
-import { deepEqual } from "../base/canonical.ts";
+import { primaryNodeOf } from "../facts/volumes/volume-replicas.ts";
 import { nodeSupports } from "../model/features.ts";
 import type { Cluster, Node, Volume } from "../model/records.ts";
 import type { UnreportedHost } from "../model/volumes/volume-pin.ts";
 import type { VolumeReplica } from "../model/volumes/volume-replica.ts";
 import type { State } from "../model/world.ts";
-import { type PinReconcileContext, reconcileVolumePin } from "./reconcile-pin.ts";
-import { stopOutdatedTasks, withHolds, withStackChanges } from "./stack-changes.ts";
 import { type Inventories, type Inventory, isMissingOnNode } from "../volumes/inventory.ts";
+import { type PinReconcileContext, reconcileVolumePin } from "./reconcile-pin.ts";
 import {
   markDataFromBeforePreviews,
   recordEarlyAnswers,
@@ -28,6 +27,7 @@ import {
   removeLostReplacedVolumes,
 } from "./record-volumes.ts";
 import { disownReusedVolumes, findReusedVolumes, withReusedVolumesForgotten } from "./reused-volumes.ts";
+import { stopOutdatedTasks, withHolds, withStackChanges } from "./stack-changes.ts";
 
 export function reconcileInventories(
   state: State,

@@ -2,7 +2,10 @@
 // davit cannot tell, and then what is known about each copy. Pure.
 
 import { updateLastBackupOrigin } from "../backups/kept-backups.ts";
-import { isMountedByGlobalService, mayHaveDataOf } from "../facts/volumes/volume-users.ts";
+import { deepEqual } from "../base/canonical.ts";
+import type { IdSource, NodeId } from "../base/ids.ts";
+import type { ChangeSet } from "../commands/base/change-set.ts";
+import { eventOf } from "../commands/base/command.ts";
 import { stopTasksOnNodes, stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
 import { clusterOf, nodeName } from "../facts/nodes/nodes.ts";
 import { awaitedHostNames, removedHostNames, unknownHostsThatMayHaveData } from "../facts/volumes/blocked-volumes.ts";
@@ -17,12 +20,12 @@ import {
   tiedNodesOf,
   tiesVolumes,
 } from "../facts/volumes/copies.ts";
+import { keptDataOf } from "../facts/volumes/removed-volumes.ts";
 import { volumeReplicaOf } from "../facts/volumes/volume-replicas.ts";
 import { transferOf } from "../facts/volumes/volume-transfers.ts";
-import { deepEqual } from "../base/canonical.ts";
-import { includesGeneration } from "../model/volumes/data-history.ts";
-import type { IdSource, NodeId } from "../base/ids.ts";
+import { isMountedByGlobalService, mayHaveDataOf } from "../facts/volumes/volume-users.ts";
 import type { Node, Volume } from "../model/records.ts";
+import { includesGeneration } from "../model/volumes/data-history.ts";
 import type { UnreportedHost, VolumePin } from "../model/volumes/volume-pin.ts";
 import type { State } from "../model/world.ts";
 import {
@@ -33,14 +36,11 @@ import {
   findSuccessor,
   reportedLineages,
 } from "../volumes/choose-copy.ts";
-import { copiesOf, type DataCopy, type Inventories } from "../volumes/inventory.ts";
-import { keptDataOf } from "../facts/volumes/removed-volumes.ts";
+import { putPin, withFields } from "../volumes/copy-list.ts";
 import { discard } from "../volumes/discard.ts";
+import { copiesOf, type DataCopy, type Inventories } from "../volumes/inventory.ts";
 import { makeCurrent, withoutConflict } from "../volumes/make-current.ts";
 import { observe } from "../volumes/observe.ts";
-import { putPin, withFields } from "../volumes/copy-list.ts";
-import { eventOf } from "../commands/base/command.ts";
-import type { ChangeSet } from "../commands/base/change-set.ts";
 
 /** What the steps that compare a volume's record with the nodes' reports work on. */
 export type PinReconcileContext = {

@@ -3,25 +3,25 @@
 // data": the old data that a node kept when a volume's data was replaced. A `history` is the file in which a node
 // tracks the versions of a volume's data. Pure.
 
+import { eventOf } from "../commands/base/command.ts";
 import { recordReplacedData } from "../commands/volumes/replaced-data.ts";
-import { isMountedByGlobalService } from "../facts/volumes/volume-users.ts";
 import { clusterOf, nodeName } from "../facts/nodes/nodes.ts";
 import { tracksDataHistory } from "../facts/volumes/blocked-volumes.ts";
-import { parseRepository } from "../model/volumes/backup-repository.ts";
-import { IMAGE_VOLUME_PREFIX } from "../model/services/mounts.ts";
+import { holdersOf, nodesWith, pinOf } from "../facts/volumes/copies.ts";
+import { isMountedByGlobalService } from "../facts/volumes/volume-users.ts";
 import type { Node, Volume } from "../model/records.ts";
+import { IMAGE_VOLUME_PREFIX } from "../model/services/mounts.ts";
+import { parseRepository } from "../model/volumes/backup-repository.ts";
 import { parseStagingName } from "../model/volumes/staging-volume.ts";
 import { trialOfVolume } from "../model/volumes/verification.ts";
 import { volumeByName } from "../model/world.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
+import { putPin } from "../volumes/copy-list.ts";
 import { copiesOf, isMissingOnNode } from "../volumes/inventory.ts";
-import type { PinReconcileContext } from "./reconcile-pin.ts";
-import { findReusedVolumes } from "./reused-volumes.ts";
-import { holdersOf, nodesWith, pinOf } from "../facts/volumes/copies.ts";
 import { makeCurrent } from "../volumes/make-current.ts";
 import { observe } from "../volumes/observe.ts";
-import { putPin } from "../volumes/copy-list.ts";
-import { eventOf } from "../commands/base/command.ts";
+import type { PinReconcileContext } from "./reconcile-pin.ts";
+import { findReusedVolumes } from "./reused-volumes.ts";
 
 /**
  * Matches the name of a per-replica volume, which belongs to one replica of a service. In `shop_data.2`, `shop_data` is

@@ -2,17 +2,17 @@
 // restored stack must neither start on that data nor delete it with its own. Pure.
 
 import type { ChangeSet } from "../commands/base/change-set.ts";
-import { mountsVolume, servicesMounting } from "../facts/volumes/volume-users.ts";
-import { fitsOneStack } from "../grants/stack-scope.ts";
+import { eventOf } from "../commands/base/command.ts";
 import { hasConfinedWriter } from "../facts/access/confined-stacks.ts";
 import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
-import { includesGeneration } from "../model/volumes/data-history.ts";
-import type { Volume } from "../model/records.ts";
+import { mountsVolume, servicesMounting } from "../facts/volumes/volume-users.ts";
+import { fitsOneStack } from "../grants/stack-scope.ts";
 import type { MissingService } from "../model/cluster/restore.ts";
+import type { Volume } from "../model/records.ts";
+import { includesGeneration } from "../model/volumes/data-history.ts";
 import type { State } from "../model/world.ts";
 import { copiesOf, type Inventories } from "../volumes/inventory.ts";
 import { observe } from "../volumes/observe.ts";
-import { eventOf } from "../commands/base/command.ts";
 
 /** Returns such volumes. The volumes of a service's replicas count together with their template. */
 export function findReusedVolumes(state: State, inventories: Inventories): readonly Volume[] {

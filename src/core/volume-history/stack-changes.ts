@@ -1,13 +1,13 @@
 // Finds the changes to stacks that a restored coordinator lacks, and that only the volumes on the nodes show: a service
 // has changed to another volume, or a volume has got a second copy. Pure.
 
-import { tracksDataHistory } from "../facts/volumes/blocked-volumes.ts";
-import { specOf } from "../facts/services/current-version.ts";
-import { nodesUsingVolume, nodesWith, pinOf } from "../facts/volumes/copies.ts";
 import { stopTasksOnFormerVolumes } from "../commands/volumes/former-volumes.ts";
+import { specOf } from "../facts/services/current-version.ts";
+import { tracksDataHistory } from "../facts/volumes/blocked-volumes.ts";
+import { nodesUsingVolume, nodesWith, pinOf } from "../facts/volumes/copies.ts";
 import { mountedTogether, mountsVolume } from "../facts/volumes/volume-users.ts";
-import type { Change, Cluster, Service, Volume } from "../model/records.ts";
 import type { MissingService, RestoreRecord } from "../model/cluster/restore.ts";
+import type { Change, Cluster, Service, Volume } from "../model/records.ts";
 import { findCluster, type State } from "../model/world.ts";
 import { copiesOf, type Inventories } from "../volumes/inventory.ts";
 

@@ -3,7 +3,10 @@
 // pin is right, and the histories can only reveal a conflict. After the coordinator was restored from a backup, the pin
 // may be out of date, so the histories decide. Pure.
 
+import type { NodeId } from "../base/ids.ts";
 import { hadGenerationOn } from "../facts/volumes/blocked-volumes.ts";
+import { copiesWith, copyOn, holdersOf, nodesWith } from "../facts/volumes/copies.ts";
+import type { Node } from "../model/records.ts";
 import {
   includesGeneration,
   isBeforeGeneration,
@@ -11,11 +14,8 @@ import {
   lineagesOf,
   mayUseData,
 } from "../model/volumes/data-history.ts";
-import type { NodeId } from "../base/ids.ts";
-import type { Node } from "../model/records.ts";
 import type { VolumePin } from "../model/volumes/volume-pin.ts";
 import type { DataCopy } from "./inventory.ts";
-import { copiesWith, copyOn, holdersOf, nodesWith } from "../facts/volumes/copies.ts";
 
 export type CopyChoice =
   /** The pin needs no new generation. */

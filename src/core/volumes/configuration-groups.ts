@@ -1,13 +1,13 @@
 // Finds the volumes that may follow their services to another node: they have only sent files, and none of these services
 // has data on their node. Pure.
 
+import type { NodeId } from "../base/ids.ts";
+import { specOf } from "../facts/services/current-version.ts";
 import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
 import { isGlobalService, nodesWith, pinOf } from "../facts/volumes/copies.ts";
-import { specOf } from "../facts/services/current-version.ts";
 import { isConfiguration } from "../facts/volumes/sent-files.ts";
 import { dataOf } from "../facts/volumes/task-data.ts";
 import { servicesMounting } from "../facts/volumes/volume-users.ts";
-import type { NodeId } from "../base/ids.ts";
 import type { Service, Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { volumeGroupOf } from "./volume-groups.ts";

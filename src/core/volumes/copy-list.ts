@@ -1,10 +1,10 @@
 // Keeps the list of a volume's copies in one form, for the four functions that change it, and saves the result. Pure.
 
-import { holdersOf, nodesWith } from "../facts/volumes/copies.ts";
-import type { Lineage } from "../model/volumes/data-history.ts";
 import type { NodeId } from "../base/ids.ts";
-import type { Change } from "../model/records.ts";
 import { type Settable, withSetFields } from "../base/set-fields.ts";
+import { holdersOf, nodesWith } from "../facts/volumes/copies.ts";
+import type { Change } from "../model/records.ts";
+import type { Lineage } from "../model/volumes/data-history.ts";
 import type { Copy, CurrentCopy, VolumePin } from "../model/volumes/volume-pin.ts";
 
 const ROLES: readonly Copy["role"][] = ["current", "inactive", "discarded", "foreign", "unchecked"];

@@ -5,8 +5,8 @@
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { knownBackupTime } from "../backups/volume-backups.ts";
 import { compareBy } from "../base/compare.ts";
-import { EARLIER_DATA_NOTE } from "../facts/volumes/restore-warnings.ts";
 import { formatRoundedDuration } from "../facts/services/rollouts.ts";
+import { EARLIER_DATA_NOTE } from "../facts/volumes/restore-warnings.ts";
 import { commandToBringBack } from "./same-moment.ts";
 
 /** Returns the milliseconds since an ISO 8601 time. */

@@ -2,8 +2,8 @@
 // the node was off, another copy may have been promoted, or a backup restored on another node. So it asks the other
 // nodes of its site (its peers). Pure.
 
-import type { OtherCopies } from "../model/assignments.ts";
 import type { NodeId } from "../base/ids.ts";
+import type { OtherCopies } from "../model/assignments.ts";
 import type { MeshNode } from "../model/network/routes.ts";
 
 /** How long a silent node is awaited if it may have a copy. After a power failure, hosts do not boot equally fast. */

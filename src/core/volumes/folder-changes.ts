@@ -3,8 +3,8 @@
 
 import { canonicalJson } from "../base/canonical.ts";
 import { FOLDER_ROOT, type FolderEntry, PLACEHOLDERS } from "../model/volumes/folder-contents.ts";
-import type { LocalEntry } from "../model/volumes/stored-folder.ts";
 import type { KnownFiles } from "../model/volumes/sent-files.ts";
+import type { LocalEntry } from "../model/volumes/stored-folder.ts";
 
 /** `content` identifies the entry's kind and content. Owners and times do not count: they differ between checkouts. */
 export type ListedFile = { readonly path: string; readonly content: string };

@@ -1,10 +1,10 @@
 // Defines inventories, the lists of volumes that nodes report, and detects when an inventory is out of date. Pure.
 
-import { hadHistoryOn } from "../facts/volumes/blocked-volumes.ts";
-import { unfinishedMovesOf } from "../facts/volumes/staging-volumes.ts";
-import { createdNodesOf, isDataMissing, nodesUsingVolume, nodesWith } from "../facts/volumes/copies.ts";
-import { volumeReplicaOf } from "../facts/volumes/volume-replicas.ts";
 import type { NodeId } from "../base/ids.ts";
+import { hadHistoryOn } from "../facts/volumes/blocked-volumes.ts";
+import { createdNodesOf, isDataMissing, nodesUsingVolume, nodesWith } from "../facts/volumes/copies.ts";
+import { unfinishedMovesOf } from "../facts/volumes/staging-volumes.ts";
+import { volumeReplicaOf } from "../facts/volumes/volume-replicas.ts";
 import type { State } from "../model/world.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
 

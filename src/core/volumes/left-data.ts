@@ -1,13 +1,13 @@
 // Finds the data that a move of volumes would take their tasks away from: an image's VOLUME and a host's folder, which
 // davit cannot copy. Such a move is refused. Pure.
 
-import { tiesVolumes } from "../facts/volumes/copies.ts";
-import { unpinnedLine } from "../facts/volumes/host-folders.ts";
+import { DavitError } from "../base/errors.ts";
 import { nodeName } from "../facts/nodes/nodes.ts";
 import { sidecarsByMainId } from "../facts/services/sidecars.ts";
+import { tiesVolumes } from "../facts/volumes/copies.ts";
+import { unpinnedLine } from "../facts/volumes/host-folders.ts";
 import { dataOf, leavingAdvice, type PlacedData, placeOf } from "../facts/volumes/task-data.ts";
 import { mountsVolume } from "../facts/volumes/volume-users.ts";
-import { DavitError } from "../base/errors.ts";
 import type { VolumeTransfer } from "../model/volumes/volume-transfer.ts";
 import type { State } from "../model/world.ts";
 

@@ -1,12 +1,12 @@
 // Makes copies of a volume current. The cause decides what becomes of the other copies, and whether a new generation
 // begins. No data is deleted: a copy that is no longer current becomes inactive. Pure.
 
-import { copiesWith, copyOn, isGlobalService, nodesWith, tiedNodesOf, tiesVolumes } from "../facts/volumes/copies.ts";
 import { deepEqual } from "../base/canonical.ts";
-import { type Lineage, nextLineage } from "../model/volumes/data-history.ts";
 import type { NodeId } from "../base/ids.ts";
-import type { Service } from "../model/records.ts";
 import { type Settable, withSetFields } from "../base/set-fields.ts";
+import { copiesWith, copyOn, isGlobalService, nodesWith, tiedNodesOf, tiesVolumes } from "../facts/volumes/copies.ts";
+import type { Service } from "../model/records.ts";
+import { type Lineage, nextLineage } from "../model/volumes/data-history.ts";
 import type { CurrentCopy, InactiveCopy, VolumePin } from "../model/volumes/volume-pin.ts";
 import { mapCurrent, withCopies, withFields, withLineage, withTie } from "./copy-list.ts";
 import { discard } from "./discard.ts";

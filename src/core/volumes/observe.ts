@@ -1,14 +1,14 @@
 // Notes what davit has learned about the copies of a volume. That never changes which of them is current. Pure.
 
-import { copiesWith, copyOn, createdNodesOf, holdersOf, nodesWith } from "../facts/volumes/copies.ts";
-import { includesGeneration, type Lineage } from "../model/volumes/data-history.ts";
 import type { NodeId } from "../base/ids.ts";
 import { withSetFields } from "../base/set-fields.ts";
+import { copiesWith, copyOn, createdNodesOf, holdersOf, nodesWith } from "../facts/volumes/copies.ts";
+import { includesGeneration, type Lineage } from "../model/volumes/data-history.ts";
+import type { CopyContent } from "../model/volumes/sent-files.ts";
 import type { CurrentCopy, InactiveCopy, VolumePin } from "../model/volumes/volume-pin.ts";
 import { mapCurrent, withCopies, withFields, withLineage, withoutMoves, withTie } from "./copy-list.ts";
 import { discard } from "./discard.ts";
 import { type DataCopy, type Inventories, isMissingOnNode } from "./inventory.ts";
-import type { CopyContent } from "../model/volumes/sent-files.ts";
 
 export type Observation =
   /** Tasks have had the current copies on these nodes. */

@@ -4,19 +4,19 @@
 // volume driver. A new generation begins whenever a volume's tasks switch to other data, and a `lineage` is a
 // generation and its predecessors. Pure.
 
-import { isMountedByGlobalService } from "../facts/volumes/volume-users.ts";
-import { tracksDataHistory, volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
+import type { NodeId } from "../base/ids.ts";
 import { nodeName } from "../facts/nodes/nodes.ts";
+import { tracksDataHistory, volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
+import { copyOn, nodesWith, pinOf } from "../facts/volumes/copies.ts";
 import { volumeReplicaOf } from "../facts/volumes/volume-replicas.ts";
 import { transferOf } from "../facts/volumes/volume-transfers.ts";
-import { includesGeneration, isNewGeneration } from "../model/volumes/data-history.ts";
+import { isMountedByGlobalService } from "../facts/volumes/volume-users.ts";
 import { nodeSupports } from "../model/features.ts";
-import type { NodeId } from "../base/ids.ts";
 import type { Volume } from "../model/records.ts";
+import { includesGeneration, isNewGeneration } from "../model/volumes/data-history.ts";
 import type { State } from "../model/world.ts";
 import type { AssignRoleRequest, RoleAssignment } from "../protocol/volume-store-calls.ts";
 import type { Inventories } from "./inventory.ts";
-import { copyOn, nodesWith, pinOf } from "../facts/volumes/copies.ts";
 
 export function pendingRoleAssignments(
   state: State,

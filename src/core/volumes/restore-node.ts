@@ -1,18 +1,18 @@
 // Chooses the volumes and the node that the advice for lost data names, so that the command works when it is pasted.
 // Pure.
 
-import { volumeGroupOf } from "./volume-groups.ts";
 import { nodeWithBackups } from "../backups/protection.ts";
 import { backupRecordOf } from "../backups/volume-backups.ts";
+import { byName } from "../base/compare.ts";
+import type { NodeId } from "../base/ids.ts";
+import { mainSiteNodes } from "../facts/nodes/sites.ts";
 import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
 import { dataNodesOf } from "../facts/volumes/copies.ts";
 import { isConfiguration } from "../facts/volumes/sent-files.ts";
-import { mainSiteNodes } from "../facts/nodes/sites.ts";
-import { byName } from "../base/compare.ts";
-import type { NodeId } from "../base/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import { bestNodeFor } from "../place/volume-move.ts";
+import { volumeGroupOf } from "./volume-groups.ts";
 
 type RestoreTarget = {
   readonly restoreNode?: string | undefined;

@@ -1,11 +1,11 @@
 // Reads the files that were sent for a volume from the configs that hold them. Pure.
 
-import { decodeFolder } from "../model/volumes/folder-contents.ts";
+import { areStored } from "../facts/volumes/sent-files.ts";
 import type { Volume } from "../model/records.ts";
+import { decodeFolder } from "../model/volumes/folder-contents.ts";
+import type { SentFiles } from "../model/volumes/sent-files.ts";
 import type { State } from "../model/world.ts";
 import { digestOfFiles, type Hash, listEntries, type ListedFile } from "./folder-changes.ts";
-import type { SentFiles } from "../model/volumes/sent-files.ts";
-import { areStored } from "../facts/volumes/sent-files.ts";
 
 /** Returns undefined for a large folder, whose files the state does not have. */
 export function listSentFiles(state: State, files: SentFiles, hash: Hash): readonly ListedFile[] | undefined {

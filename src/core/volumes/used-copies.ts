@@ -1,10 +1,10 @@
 // Records on which nodes local volumes have been created and used, so that no later task starts with an empty volume by
 // mistake. Pure.
 
-import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
-import { mountsVolume } from "../facts/volumes/volume-users.ts";
-import { copiesWith, copyOn, nodesWith, tiesVolumes } from "../facts/volumes/copies.ts";
 import type { NodeId } from "../base/ids.ts";
+import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
+import { copiesWith, copyOn, nodesWith, tiesVolumes } from "../facts/volumes/copies.ts";
+import { mountsVolume } from "../facts/volumes/volume-users.ts";
 import type { Change, Volume } from "../model/records.ts";
 import type { VolumePin } from "../model/volumes/volume-pin.ts";
 import type { State } from "../model/world.ts";

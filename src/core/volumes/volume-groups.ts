@@ -1,14 +1,14 @@
 // Finds the volumes that must change their node together, because a task needs all of its volumes on one node. Pure.
 
+import type { NodeId } from "../base/ids.ts";
 import { sidecarsByMainId } from "../facts/services/sidecars.ts";
 import { dataNodesOf, holdersOf, isGlobalService, nodesWith, pinOf, tiedNodesOf } from "../facts/volumes/copies.ts";
 import { canMountTogether } from "../facts/volumes/per-replica-volumes.ts";
-import type { NodeId } from "../base/ids.ts";
+import { isMountedOnlyGlobally, isSharedWithGlobalService, mountsVolume } from "../facts/volumes/volume-users.ts";
 import type { Service, Volume } from "../model/records.ts";
 import { isJobMode } from "../model/services/service-spec.ts";
 import { type State, volumeByName } from "../model/world.ts";
 import { findSameMoment, type SameMoment } from "./same-moment.ts";
-import { isMountedOnlyGlobally, isSharedWithGlobalService, mountsVolume } from "../facts/volumes/volume-users.ts";
 
 /**
  * Returns the volume and all volumes that must move with it because a service mounts both, sorted by name. Considers

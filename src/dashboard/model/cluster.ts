@@ -1,14 +1,14 @@
 // Builds the page's model of the cluster by applying the events of GET /v1/watch. Pure.
 
+import type { WatchState } from "#contract/cluster/watch.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { CertificateView } from "#contract/network/ingress.ts";
-import type { JobView } from "#contract/services/jobs.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { JobView } from "#contract/services/jobs.ts";
 import type { RolloutView } from "#contract/services/rollouts.ts";
 import type { ServiceView } from "#contract/services/services.ts";
-import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
-import type { WatchState } from "#contract/cluster/watch.ts";
 import { compareProblems } from "#core/problems/order.ts";
 
 export type Cluster = {

@@ -1,14 +1,14 @@
 // Translates a service's specification back to the keys of a Compose file, so that users see the words that they wrote.
 // Services, volumes and networks appear under their full names, as everywhere else in the dashboard. Pure.
 
-import { withBrackets } from "#core/base/ip-address.ts";
 import type { HealthSpec, Probe } from "#contract/services/container.ts";
 import type { IngressSpec } from "#contract/services/ingress-spec.ts";
 import type * as specs from "#contract/services/service-spec.ts";
 import type { CountOrPercent, UpdatePolicy, UpdateStrategy } from "#contract/services/update-policy.ts";
+import { withBrackets } from "#core/base/ip-address.ts";
+import { renderConstraint } from "#core/facts/nodes/constraint.ts";
 import { DEFAULT_SETTLE_MS } from "#core/model/services/service-spec.ts";
 import { DEFAULT_UPDATE_POLICY } from "#core/model/services/update-policy.ts";
-import { renderConstraint } from "#core/facts/nodes/constraint.ts";
 import { containerSettings } from "./container-settings.ts";
 import {
   describeConverted,

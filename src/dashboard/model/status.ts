@@ -1,10 +1,10 @@
 // Maps the state of a task, service, node or job run to a label and a tone (the label's colour). Pure.
 
-import type { RunView } from "#contract/services/jobs.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { RunView } from "#contract/services/jobs.ts";
 import type { RolloutView } from "#contract/services/rollouts.ts";
 import type { ServiceView } from "#contract/services/services.ts";
-import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { conditionLabels } from "#core/model/nodes/node-conditions.ts";
 import type { Cluster } from "./cluster.ts";

@@ -3,6 +3,7 @@
 import { type FunctionComponent, render, type VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { displayName } from "../model/stacks.ts";
+import { actorName, FailureNotice, href, lazy, NotFound, type PageProps, titleOf } from "./components/components.tsx";
 import { Dialogs, toastStore } from "./components/dialog.tsx";
 import {
   clusterStore,
@@ -14,10 +15,9 @@ import {
   usageStore,
   versionStore,
 } from "./data/live.ts";
-import { Overview } from "./pages/overview.tsx";
-import { actorName, FailureNotice, href, lazy, NotFound, type PageProps, titleOf } from "./components/components.tsx";
 import { IS_SERVED_BY_INGRESS, logIn, logOut } from "./data/socket.ts";
 import { Store, useStore } from "./data/store.ts";
+import { Overview } from "./pages/overview.tsx";
 import { Tasks } from "./pages/tasks.tsx";
 
 type Page = {

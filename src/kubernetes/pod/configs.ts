@@ -1,9 +1,9 @@
 // Converts config files and mounted folders to ConfigMaps. Each name contains a hash of the contents, so a changed file
 // gives a new ConfigMap, and Kubernetes replaces the pods that mount the file. Pure.
 
-import { decodeFolder, FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
 import { shortReference } from "#core/model/services/image.ts";
 import type { ConfigMount, FolderMount } from "#core/model/services/mounts.ts";
+import { decodeFolder, FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
 import type { StackContext } from "../base/context.ts";
 import type { ManifestFields, Manifest, AddNote } from "../base/manifest.ts";
 import { dnsLabel } from "../base/names.ts";

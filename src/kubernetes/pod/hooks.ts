@@ -1,8 +1,8 @@
 // Converts `post_start` and `pre_stop` to container lifecycle handlers. Kubernetes allows one command per handler, so
 // several hooks are joined into a shell script. Pure.
 
-import type { Hook } from "#core/model/services/service-spec.ts";
 import { quoteWord } from "#core/base/shell-word.ts";
+import type { Hook } from "#core/model/services/service-spec.ts";
 import type { ServiceContext } from "../base/context.ts";
 import { definedFields, formatValue, type ManifestValue } from "../base/manifest.ts";
 

@@ -8,14 +8,14 @@ import type {
   TmpfsMount,
   VolumeMount,
 } from "#core/model/services/mounts.ts";
-import { configKey, configMapName, folderFiles } from "./configs.ts";
 import type { ServiceContext, StackContext } from "../base/context.ts";
 import type { ManifestValue } from "../base/manifest.ts";
 import { NameAllocator, shortName } from "../base/names.ts";
-import { addSecretNote, SECRET_KEY, secretName } from "./secrets.ts";
-import { placeholdersIn } from "./placeholders.ts";
 import { byteQuantity } from "../base/quantities.ts";
 import { isSafePath } from "../base/volumes.ts";
+import { configKey, configMapName, folderFiles } from "./configs.ts";
+import { placeholdersIn } from "./placeholders.ts";
+import { addSecretNote, SECRET_KEY, secretName } from "./secrets.ts";
 
 /** The permissions of an emptyDir, with and without the sticky bit. */
 const EMPTY_DIR_MODES: ReadonlySet<number> = new Set([0o777, 0o1777]);

@@ -12,9 +12,9 @@ import {
   definedFields,
   type ManifestValue,
 } from "../base/manifest.ts";
+import { isDnsLabel, isSubdomain } from "../base/names.ts";
 import { lifecycleOf } from "./hooks.ts";
 import type { PodMounts } from "./mounts.ts";
-import { isDnsLabel, isSubdomain } from "../base/names.ts";
 import { placementOf } from "./placement.ts";
 import { priorityClassName } from "./priorities.ts";
 import { probesOf } from "./probes.ts";

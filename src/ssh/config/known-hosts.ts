@@ -3,8 +3,8 @@
 // module does not import `ssh2`.
 
 import { createHmac } from "node:crypto";
-import type { SshAddress } from "#core/model/records.ts";
 import { quoteWord } from "#core/base/shell-word.ts";
+import type { SshAddress } from "#core/model/records.ts";
 import { matchesPatterns } from "./patterns.ts";
 
 export type KnownHost = {

@@ -8,11 +8,11 @@ import { dirname, isAbsolute, join } from "node:path";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import type { SshAddress } from "#core/model/records.ts";
-import type { SshTarget } from "../base/target.ts";
 import { readOrThrow } from "../base/local-file.ts";
+import type { SshTarget } from "../base/target.ts";
 import { type KeyFiles, readKeys } from "./key-files.ts";
-import { askOpenSsh, SYSTEM_CONFIG } from "./openssh.ts";
 import { aliasLinesFor, knownHostLinesFor } from "./known-hosts.ts";
+import { askOpenSsh, SYSTEM_CONFIG } from "./openssh.ts";
 import { type ConfigLine, type HostSettings, isNone, parseConfigLines, settingsFor } from "./parse.ts";
 import { expandPath, isPlainName, localUserName, type PathContext, tokensOf } from "./tokens.ts";
 

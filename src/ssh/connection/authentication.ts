@@ -3,9 +3,9 @@
 import type { AnyAuthMethod, AuthHandlerMiddleware, Client } from "ssh2";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { ConnectError } from "../base/connect-error.ts";
+import type { Credentials, SshTarget } from "../base/target.ts";
 import { collectOffers, type KeyOffer, labelOf } from "../keys/offers.ts";
 import { isOpenSshServer, SingleKeyAgent, withoutLoginTimeout } from "../keys/signed-login.ts";
-import type { Credentials, SshTarget } from "../base/target.ts";
 
 export type Login = {
   readonly target: SshTarget;

@@ -4,12 +4,12 @@
 import type { Duplex } from "node:stream";
 import { Client, type Algorithms, type ServerHostKeyAlgorithm } from "ssh2";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { type Login, prepareAuthentication } from "./authentication.ts";
-import { ConnectError } from "../base/connect-error.ts";
-import type { DialPolicy } from "./dial-policy.ts";
-import { hostKeyLine, hostKeyError, hostKeyAlgorithms } from "../keys/host-keys.ts";
-import { type HostKeyRule, type SshTarget } from "../base/target.ts";
 import type { SshAddress } from "#core/model/records.ts";
+import { ConnectError } from "../base/connect-error.ts";
+import { type HostKeyRule, type SshTarget } from "../base/target.ts";
+import { hostKeyLine, hostKeyError, hostKeyAlgorithms } from "../keys/host-keys.ts";
+import { type Login, prepareAuthentication } from "./authentication.ts";
+import type { DialPolicy } from "./dial-policy.ts";
 import { openSocket } from "./tcp.ts";
 
 /** A jump host or the final host. */

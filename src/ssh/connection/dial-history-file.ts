@@ -3,8 +3,8 @@
 
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { type DialHistory, isRecent } from "./dial-rules.ts";
 import type { DialHistories } from "./dial-policy.ts";
+import { type DialHistory, isRecent } from "./dial-rules.ts";
 
 export function userDialHistories({
   XDG_CACHE_HOME,

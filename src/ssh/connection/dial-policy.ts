@@ -5,6 +5,8 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { kindOf } from "#core/base/errors.ts";
 import { RateLimitError } from "#ports/rate-limit.ts";
+import { Semaphore } from "../base/semaphore.ts";
+import { formatAddress, type HostKeyRule, type SshTarget } from "../base/target.ts";
 import {
   afterAcceptance,
   afterRefusal,
@@ -15,8 +17,6 @@ import {
   remainingLimitMs,
 } from "./dial-rules.ts";
 import { permanentLoginFailure } from "./permanent-login-failures.ts";
-import { Semaphore } from "../base/semaphore.ts";
-import { formatAddress, type HostKeyRule, type SshTarget } from "../base/target.ts";
 import { isRefused } from "./tcp.ts";
 
 /**

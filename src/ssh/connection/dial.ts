@@ -5,13 +5,13 @@
 import type { Duplex, Writable } from "node:stream";
 import type { ClientChannel } from "ssh2";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import type { Connection } from "./connection.ts";
-import { Semaphore } from "../base/semaphore.ts";
 import { AGENT_BINARY, HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET } from "../base/paths.ts";
 import { quoteArgv } from "../base/quote.ts";
+import { Semaphore } from "../base/semaphore.ts";
+import { formatTarget } from "../base/target.ts";
+import type { Connection } from "./connection.ts";
 import { waitingForFreeSession } from "./session-limit.ts";
 import { withSpareStreams } from "./spare-streams.ts";
-import { formatTarget } from "../base/target.ts";
 
 /** The argument of `davit agent dial` for each socket. */
 const DIAL_ARGUMENT_BY_SOCKET: Readonly<Record<string, string>> = {

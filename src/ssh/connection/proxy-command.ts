@@ -2,10 +2,10 @@
 
 import { spawn } from "node:child_process";
 import { Duplex } from "node:stream";
-import type { ResolveOptions } from "../config/resolve.ts";
 import { ConnectError } from "../base/connect-error.ts";
 import { lastLine } from "../base/script.ts";
 import type { SshTarget } from "../base/target.ts";
+import type { ResolveOptions } from "../config/resolve.ts";
 
 /** The command may wait for a password, or for a login in the browser. */
 const FIRST_OUTPUT_TIMEOUT_MS = 120_000;

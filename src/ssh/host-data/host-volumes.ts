@@ -1,9 +1,9 @@
 // Lists, measures and deletes Docker volumes on a host with the Docker CLI. Used to find existing data when a host
 // joins the cluster, and to delete the data of a removed volume.
 
+import { DavitError } from "#core/base/errors.ts";
 import { findMountInVolume, MOUNT_TABLE_PATH, isPathInVolume } from "#core/facts/volumes/volume-mounts.ts";
 import type { FilesSince } from "#core/facts/volumes/waiting-deletions.ts";
-import { DavitError } from "#core/base/errors.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv, lastLine } from "../base/script.ts";
 import countOldFilesScript from "../scripts/count-old-files.sh" with { type: "text" };

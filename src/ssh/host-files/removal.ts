@@ -2,9 +2,9 @@
 // joins the cluster. systemd runs the script as root when the user `davit` writes to a FIFO. `davit node rm` therefore
 // needs only the cluster's key, not `sudo` or the user's key, and works even if the agent is down.
 
-import { IMAGE_VOLUME_PREFIX } from "#core/model/services/mounts.ts";
-import { TUNNEL_PORT } from "#core/model/records.ts";
 import { STATE_BACKUPS_FOLDER } from "#core/model/cluster/state-backup.ts";
+import { TUNNEL_PORT } from "#core/model/records.ts";
+import { IMAGE_VOLUME_PREFIX } from "#core/model/services/mounts.ts";
 import {
   AGENT_BINARY,
   AGENT_DIR,

@@ -4,14 +4,14 @@
 import { DavitError } from "#core/base/errors.ts";
 import { isOneTimeKeyLine, ONE_TIME_KEY_COMMENT } from "#core/protocol/one-time-keys.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
-import type { HostFacts } from "../preflight/facts.ts";
 import { AGENT_BINARY, SSH_USER, USER_HOME } from "../base/paths.ts";
-import { REMOVAL_FIFO, REMOVAL_LOG } from "../host-files/removal.ts";
-import type { StepOutcome } from "../base/steps.ts";
 import { scriptArgv, withVariables, lastLine } from "../base/script.ts";
+import type { StepOutcome } from "../base/steps.ts";
+import { REMOVAL_FIFO, REMOVAL_LOG } from "../host-files/removal.ts";
+import { SSH_COMMAND_FILE } from "../host-files/units.ts";
+import type { HostFacts } from "../preflight/facts.ts";
 import createUserScript from "../scripts/create-user.sh" with { type: "text" };
 import sshCommandScript from "../scripts/ssh-command.sh" with { type: "text" };
-import { SSH_COMMAND_FILE } from "../host-files/units.ts";
 
 /** The script that decides which commands the cluster's key may run, and its path on a node. */
 export const SSH_COMMAND_SCRIPT = withVariables(sshCommandScript, { AGENT_BINARY, REMOVAL_FIFO, REMOVAL_LOG });

@@ -3,8 +3,6 @@
 
 import { DavitError } from "#core/base/errors.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
-import { type CompressibleBinary, installBinaryFrom, uploadBinary } from "./binary.ts";
-import type { HostFacts } from "../preflight/facts.ts";
 import {
   AGENT_BINARY,
   DOCKER_DROP_IN_FILE,
@@ -17,6 +15,8 @@ import {
   AGENT_UNIT_NAME,
   UNIT_FILE,
 } from "../base/paths.ts";
+import { type HostFile, scriptArgv, withVariables, lastLine } from "../base/script.ts";
+import type { StepOutcome } from "../base/steps.ts";
 import {
   REMOVAL_SCRIPT_FILE,
   REMOVAL_SCRIPT,
@@ -25,7 +25,6 @@ import {
   REMOVAL_SOCKET_FILE,
   REMOVAL_SOCKET_UNIT,
 } from "../host-files/removal.ts";
-import type { StepOutcome } from "../base/steps.ts";
 import {
   AGENT_UNIT,
   DOCKER_DROP_IN,
@@ -34,12 +33,13 @@ import {
   SESSIONS_DROP_IN,
   SSH_COMMAND_FILE,
 } from "../host-files/units.ts";
-import { SSH_COMMAND_SCRIPT } from "./access.ts";
-import { type HostFile, scriptArgv, withVariables, lastLine } from "../base/script.ts";
+import type { HostFacts } from "../preflight/facts.ts";
 import startAgentScript from "../scripts/start-agent.sh" with { type: "text" };
 import stopContainersScript from "../scripts/stop-containers.sh" with { type: "text" };
 import writeFilesScript from "../scripts/write-files.sh" with { type: "text" };
+import { SSH_COMMAND_SCRIPT } from "./access.ts";
 import { uploadInPieces } from "./binary-pieces.ts";
+import { type CompressibleBinary, installBinaryFrom, uploadBinary } from "./binary.ts";
 
 /**
  * Timeout for starting the agent. It allows for a rollback: a hung agent times out after a minute, and then the

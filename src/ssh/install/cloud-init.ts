@@ -3,8 +3,8 @@
 
 import type { HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv } from "../base/script.ts";
-import waitScript from "../scripts/wait-for-cloud-init.sh" with { type: "text" };
 import { isLoopback } from "../base/target.ts";
+import waitScript from "../scripts/wait-for-cloud-init.sh" with { type: "text" };
 
 /** Enough for an upgrade of all packages. Two stages run after the start of the SSH server. */
 const MAX_STAGE_MINUTES = 5;

@@ -5,13 +5,13 @@
 import { DavitError } from "#core/base/errors.ts";
 import { assertNever } from "#core/base/invariant.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
+import { ENGINE_MARKER } from "../base/paths.ts";
 import { quoteArgv } from "../base/quote.ts";
+import { scriptArgv, withVariables, lastLine } from "../base/script.ts";
+import type { StepOutcome } from "../base/steps.ts";
 import { type PackageInstallation, installArgv, planEngine } from "../preflight/engine-plan.ts";
 import type { HostFacts } from "../preflight/facts.ts";
 import { planToolInstallation } from "../preflight/network-plan.ts";
-import { ENGINE_MARKER } from "../base/paths.ts";
-import type { StepOutcome } from "../base/steps.ts";
-import { scriptArgv, withVariables, lastLine } from "../base/script.ts";
 import enableLiveRestoreScript from "../scripts/enable-live-restore.sh" with { type: "text" };
 import installPackagesScript from "../scripts/install-packages.sh" with { type: "text" };
 import runDetachedScript from "../scripts/run-detached.sh" with { type: "text" };

@@ -1,12 +1,12 @@
 // Join step: authorizes the cluster's key on each jump host (ProxyJump) on the way to a node, for port forwarding only.
 
 import { DavitError } from "#core/base/errors.ts";
-import type { Connection } from "../connection/connection.ts";
-import { SshHostShell } from "../shell/host-shell.ts";
-import type { SshTarget } from "../base/target.ts";
-import type { StepRunner } from "../base/steps.ts";
 import { scriptArgv, lastLine } from "../base/script.ts";
+import type { StepRunner } from "../base/steps.ts";
+import type { SshTarget } from "../base/target.ts";
+import type { Connection } from "../connection/connection.ts";
 import authorizeKeyScript from "../scripts/authorize-jump-key.sh" with { type: "text" };
+import { SshHostShell } from "../shell/host-shell.ts";
 
 /** A jump host, with the host key that later connections expect. */
 export type PinnedHop = SshTarget & { readonly hostKey: string };

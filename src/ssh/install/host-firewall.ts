@@ -3,12 +3,12 @@
 
 import { DavitError } from "#core/base/errors.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
-import { lastLine } from "../base/script.ts";
 import { quoteArgv } from "../base/quote.ts";
-import { writeFiles } from "./agent.ts";
+import { lastLine } from "../base/script.ts";
+import type { StepOutcome } from "../base/steps.ts";
 import type { HostFacts } from "../preflight/facts.ts";
 import { type MeshSettings, planFirewall } from "../preflight/network-plan.ts";
-import type { StepOutcome } from "../base/steps.ts";
+import { writeFiles } from "./agent.ts";
 
 /** Adds the rules that the cluster network needs. Rules that already exist are no error. */
 export async function ensureFirewallRules(

@@ -4,16 +4,16 @@
 import type { HostData } from "#core/commands/nodes/add-node.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { SSH_USER } from "../base/paths.ts";
+import type { StepOutcome, StepRunner } from "../base/steps.ts";
 import { listVolumes } from "../host-data/host-volumes.ts";
+import type { HostFacts } from "../preflight/facts.ts";
+import type { MeshSettings } from "../preflight/network-plan.ts";
 import { ensureSshAccess } from "./access.ts";
 import { type AgentConfig, ensureFiles } from "./agent.ts";
 import { ensureEngine, ensureLiveRestore } from "./engine.ts";
-import type { HostFacts } from "../preflight/facts.ts";
 import { ensureFirewallRules } from "./host-firewall.ts";
 import { removeLeftovers } from "./leftovers.ts";
-import type { MeshSettings } from "../preflight/network-plan.ts";
 import { preflight, type PreflightInput } from "./preflight.ts";
-import type { StepOutcome, StepRunner } from "../base/steps.ts";
 
 export type CheckedHost = { readonly facts: HostFacts; readonly formerId: string | undefined };
 

@@ -3,21 +3,22 @@
 // run again.
 
 import { DavitError } from "#core/base/errors.ts";
+import type { HostData } from "#core/commands/nodes/add-node.ts";
 import type { AgentFrame } from "#core/protocol/frames.ts";
-import { connect, type Connection, type Hop, type KeepAlive } from "../connection/connection.ts";
-import { dialSocket } from "../connection/dial.ts";
-import { openFrameStream } from "../links/frame-stream.ts";
-import type { DialPolicy } from "../connection/dial-policy.ts";
-import { SshHostShell } from "../shell/host-shell.ts";
-import { ensureBinary, ensureAgentRunning } from "./agent.ts";
-import { type Architecture, architectureOfHost } from "../preflight/architecture.ts";
-import type { CompressibleBinary } from "./binary.ts";
-import type { HostFacts } from "../preflight/facts.ts";
-import { authorizeKeyOnJumpHosts, type PinnedHop } from "./hops.ts";
-import type { MeshSettings } from "../preflight/network-plan.ts";
+import { type RateLimitWait, waitingForRateLimit } from "#ports/rate-limit.ts";
 import { CONTROL_SOCKET, SSH_USER } from "../base/paths.ts";
-import { cloneSourceNameOf } from "./leftovers.ts";
 import { type StepProgress, type StepRunner, createStepRunner } from "../base/steps.ts";
+import { formatAddress, isLoopback } from "../base/target.ts";
+import { connect, type Connection, type Hop, type KeepAlive } from "../connection/connection.ts";
+import type { DialPolicy } from "../connection/dial-policy.ts";
+import { dialSocket } from "../connection/dial.ts";
+import { parseNodeFile } from "../host-files/node-file.ts";
+import { openFrameStream } from "../links/frame-stream.ts";
+import { type Architecture, architectureOfHost } from "../preflight/architecture.ts";
+import type { HostFacts } from "../preflight/facts.ts";
+import type { MeshSettings } from "../preflight/network-plan.ts";
+import { type ChosenAddress, chooseOwnAddress } from "../preflight/own-address.ts";
+import { SshHostShell } from "../shell/host-shell.ts";
 import {
   connectAsUser,
   connectStep,
@@ -26,13 +27,12 @@ import {
   type RootShell,
   type UserSshLogin,
 } from "../shell/user-connection.ts";
-import { formatAddress, isLoopback } from "../base/target.ts";
-import { type ChosenAddress, chooseOwnAddress } from "../preflight/own-address.ts";
-import { parseNodeFile } from "../host-files/node-file.ts";
-import { type CheckedHost, checkHost, installNode } from "./install-node.ts";
-import type { HostData } from "#core/commands/nodes/add-node.ts";
-import { type RateLimitWait, waitingForRateLimit } from "#ports/rate-limit.ts";
+import { ensureBinary, ensureAgentRunning } from "./agent.ts";
+import type { CompressibleBinary } from "./binary.ts";
 import { waitForCloudInit } from "./cloud-init.ts";
+import { authorizeKeyOnJumpHosts, type PinnedHop } from "./hops.ts";
+import { type CheckedHost, checkHost, installNode } from "./install-node.ts";
+import { cloneSourceNameOf } from "./leftovers.ts";
 
 export type JoinInput = {
   readonly request: UserSshLogin;

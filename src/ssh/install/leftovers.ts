@@ -4,12 +4,12 @@
 
 import { DavitError } from "#core/base/errors.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
-import type { HostFacts } from "../preflight/facts.ts";
+import { DAVIT_INTERFACES } from "../base/paths.ts";
+import { scriptArgv } from "../base/script.ts";
+import type { StepOutcome } from "../base/steps.ts";
 import { parseNodeFile, type ClusterMembership } from "../host-files/node-file.ts";
 import { REMOVAL_FAILURE_LINE, REMOVAL_SCRIPT } from "../host-files/removal.ts";
-import type { StepOutcome } from "../base/steps.ts";
-import { scriptArgv } from "../base/script.ts";
-import { DAVIT_INTERFACES } from "../base/paths.ts";
+import type { HostFacts } from "../preflight/facts.ts";
 
 /**
  * Returns the host's previous node ID if its node.json names a removed node of this cluster, and undefined otherwise.

@@ -3,12 +3,12 @@
 
 import { DavitError } from "#core/base/errors.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
+import { scriptArgv } from "../base/script.ts";
+import { checkPreflight } from "../preflight/check-preflight.ts";
 import { type HostFacts, parseFacts } from "../preflight/facts.ts";
 import type { Finding, PreflightContext } from "../preflight/findings.ts";
-import { checkPreflight } from "../preflight/check-preflight.ts";
-import { previousNodeIdOf, hasLeftovers } from "./leftovers.ts";
 import { PREFLIGHT_SCRIPT } from "../preflight/preflight-script.ts";
-import { scriptArgv } from "../base/script.ts";
+import { previousNodeIdOf, hasLeftovers } from "./leftovers.ts";
 
 /** Runs the preflight script on the host. If `hasRoot` is false, returns the facts that are available without root. */
 export async function gatherFacts(shell: HostCommands, hasRoot: boolean): Promise<HostFacts> {

@@ -3,13 +3,13 @@
 
 import { DavitError } from "#core/base/errors.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
+import { type StepProgress, createStepRunner } from "../base/steps.ts";
 import {
   REMOVAL_FAILURE_LINE,
   REMOVAL_SUCCESS_LINE,
   REMOVED_VOLUMES_PREFIX,
   type RemovalMode,
 } from "../host-files/removal.ts";
-import { type StepProgress, createStepRunner } from "../base/steps.ts";
 
 export type UninstallInput = {
   /** A shell of the user `davit`, such as the one from NodeLinks. */

@@ -5,18 +5,18 @@ import type { NodeLogin } from "#contract/nodes/nodes.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { Node } from "#core/model/records.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
+import { type StepOutcome, type StepProgress, createStepRunner } from "../base/steps.ts";
 import { TRANSFER_KEEP_ALIVE, connect, type Hop } from "../connection/connection.ts";
 import type { DialPolicy } from "../connection/dial-policy.ts";
+import { type Architecture, architectureOfHost } from "../preflight/architecture.ts";
+import type { HostFacts } from "../preflight/facts.ts";
+import { planToolInstallation } from "../preflight/network-plan.ts";
+import { USER_LOGIN_OPTIONS, openRootShell } from "../shell/user-connection.ts";
 import { ensureSshAccess } from "./access.ts";
 import { ensureBinary, ensureBinaryInPieces, ensureCommonFiles, ensureAgentRunning } from "./agent.ts";
-import { type Architecture, architectureOfHost } from "../preflight/architecture.ts";
 import type { CompressibleBinary } from "./binary.ts";
 import { ensureEngine } from "./engine.ts";
 import { gatherFacts } from "./preflight.ts";
-import { type StepOutcome, type StepProgress, createStepRunner } from "../base/steps.ts";
-import { USER_LOGIN_OPTIONS, openRootShell } from "../shell/user-connection.ts";
-import type { HostFacts } from "../preflight/facts.ts";
-import { planToolInstallation } from "../preflight/network-plan.ts";
 
 export type UpdateInput = {
   /** A shell with root access to the node. */

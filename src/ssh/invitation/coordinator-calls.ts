@@ -3,11 +3,11 @@
 
 import { randomUUID } from "node:crypto";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { connect } from "../connection/connection.ts";
-import { execStream } from "../connection/dial.ts";
-import { DialPolicy } from "../connection/dial-policy.ts";
 import { SSH_USER } from "../base/paths.ts";
 import { formatAddress } from "../base/target.ts";
+import { connect } from "../connection/connection.ts";
+import { DialPolicy } from "../connection/dial-policy.ts";
+import { execStream } from "../connection/dial.ts";
 import { type JoinCall, type JoinCalls, signMessage, UNKNOWN_INVITATION_LINE, verifyMessage } from "./messages.ts";
 import { type JoinToken, loginKeyOf } from "./token.ts";
 

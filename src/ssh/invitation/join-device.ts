@@ -3,19 +3,19 @@
 // Every step is idempotent, so an interrupted join can be run again.
 
 import { DavitError } from "#core/base/errors.ts";
-import type { HostCommands } from "#ports/host-shell.ts";
-import { ensureAgentRunning } from "../install/agent.ts";
-import type { HostFacts } from "../preflight/facts.ts";
-import { checkHost, installNode, type InstalledNode } from "../install/install-node.ts";
-import { ownAddressOf } from "../preflight/own-address.ts";
-import { REMOVAL_SERVICE_NAME } from "../host-files/removal.ts";
-import { createStepRunner, type StepOutcome, type StepProgress } from "../base/steps.ts";
-import { lastLine } from "../base/script.ts";
-import { AGENT_BINARY, NODE_FILE } from "../base/paths.ts";
+import { formatMeshEndpoint } from "#core/model/network/mesh-endpoint.ts";
 import type { SshAddress } from "#core/model/records.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
+import { AGENT_BINARY, NODE_FILE } from "../base/paths.ts";
+import { lastLine } from "../base/script.ts";
+import { createStepRunner, type StepOutcome, type StepProgress } from "../base/steps.ts";
+import { REMOVAL_SERVICE_NAME } from "../host-files/removal.ts";
+import { ensureAgentRunning } from "../install/agent.ts";
+import { checkHost, installNode, type InstalledNode } from "../install/install-node.ts";
+import type { HostFacts } from "../preflight/facts.ts";
+import { ownAddressOf } from "../preflight/own-address.ts";
 import type { CallCoordinator, Timers } from "./coordinator-calls.ts";
 import type { JoinCalls } from "./messages.ts";
-import { formatMeshEndpoint } from "#core/model/network/mesh-endpoint.ts";
 
 export type JoinDeviceInput = Timers & {
   /** A root shell on the device. */

@@ -4,9 +4,9 @@
 
 import { createHmac, timingSafeEqual } from "node:crypto";
 import type { ErrorCode } from "#core/base/errors.ts";
+import type { MeshRoutes } from "#core/model/network/routes.ts";
 import type { DeviceKeys } from "#core/model/nodes/node-invitation.ts";
 import type { SshAddress } from "#core/model/records.ts";
-import type { MeshRoutes } from "#core/model/network/routes.ts";
 import type { MeshSettings } from "../preflight/network-plan.ts";
 import { deriveKey } from "./token.ts";
 

@@ -3,6 +3,8 @@
 import { createHash } from "node:crypto";
 import type { DavitError } from "#core/base/errors.ts";
 import { assertNever } from "#core/base/invariant.ts";
+import { ConnectError } from "../base/connect-error.ts";
+import { type HostKeyRule, type SshTarget } from "../base/target.ts";
 import {
   verifyHostKey,
   formatKnownHostsLine,
@@ -10,8 +12,6 @@ import {
   parseKnownHosts,
   removeKeyCommand,
 } from "../config/known-hosts.ts";
-import { ConnectError } from "../base/connect-error.ts";
-import { type HostKeyRule, type SshTarget } from "../base/target.ts";
 
 /** Returns the "SHA256:…" fingerprint of a key blob, as `ssh-keygen -l` prints it. */
 export function fingerprint(blob: Uint8Array): string {

@@ -1,11 +1,11 @@
 // Provides the user's keys for the logins of one command. As ssh does, it asks for a passphrase only when a server has
 // accepted that key. It asks once for all hosts, and keeps the unlocked key in memory.
 
+import { reasonOf } from "#core/base/errors.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import { scriptArgv } from "../base/script.ts";
 import type { LockedKey, UserHop } from "../config/resolve.ts";
 import { unlockKey } from "../config/unlock.ts";
-import { reasonOf } from "#core/base/errors.ts";
-import { scriptArgv } from "../base/script.ts";
 import readPassphraseScript from "../scripts/read-passphrase.sh" with { type: "text" };
 import { signWithAgent } from "./agent-protocol.ts";
 import { certificateOffers, collectOffers, type KeyOffer } from "./offers.ts";

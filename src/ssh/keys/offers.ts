@@ -4,11 +4,11 @@
 import { type ParsedKey, utils } from "ssh2";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { ConnectError } from "../base/connect-error.ts";
-import { fingerprint } from "./host-keys.ts";
+import { blobOfLine, typeOfKey, skipStrings } from "../base/key-encoding.ts";
 import type { Credentials, SshTarget } from "../base/target.ts";
 import { listAgentKeys, type SigningKey } from "./agent-protocol.ts";
+import { fingerprint } from "./host-keys.ts";
 import { signWithPrivateKey } from "./signed-login.ts";
-import { blobOfLine, typeOfKey, skipStrings } from "../base/key-encoding.ts";
 
 export type KeyOffer = SigningKey & {
   readonly source: "key file" | "agent key" | "certificate";

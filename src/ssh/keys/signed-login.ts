@@ -3,8 +3,8 @@
 
 import { BaseAgent, type Client, type ParsedKey, type SignCallback, type SigningRequestOptions, utils } from "ssh2";
 import { convertSignature, sendPacket } from "ssh2/lib/protocol/utils.js";
-import type { RsaHash, SigningKey } from "./agent-protocol.ts";
 import { encodeStrings, skipStrings, typeOfKey } from "../base/key-encoding.ts";
+import type { RsaHash, SigningKey } from "./agent-protocol.ts";
 
 type ClientInternals = {
   readonly _remoteVer: string;

@@ -4,9 +4,13 @@
 
 import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { invariant } from "#core/base/invariant.ts";
 import type { Node } from "#core/model/records.ts";
+import type { Clock } from "#ports/clock.ts";
 import type { ExecResult, HostShell } from "#ports/host-shell.ts";
 import type { AgentDialer, ControlStream } from "#ports/node-session.ts";
+import { HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET, SSH_USER } from "../base/paths.ts";
+import { formatAddress, type SshTarget } from "../base/target.ts";
 import {
   TRANSFER_KEEP_ALIVE,
   connect,
@@ -17,20 +21,16 @@ import {
   isHandshakeTimeout,
   type KeepAlive,
 } from "../connection/connection.ts";
-import { dialSocket, SocketUnreachableError } from "../connection/dial.ts";
-import { BandwidthLimit } from "./bandwidth-limit.ts";
-import type { Clock } from "#ports/clock.ts";
-import { type ConnectionPurpose, type EdgeRoute, edgeTimeoutsOf, type Gateway, GatewayLinks } from "./gateway-links.ts";
-import { openFrameStream } from "./frame-stream.ts";
 import type { DialPolicy } from "../connection/dial-policy.ts";
+import { dialSocket, SocketUnreachableError } from "../connection/dial.ts";
+import { wrapChannel } from "../connection/wrap-channel.ts";
 import { SshHostShell } from "../shell/host-shell.ts";
-import { HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET, SSH_USER } from "../base/paths.ts";
-import { invariant } from "#core/base/invariant.ts";
-import { formatAddress, type SshTarget } from "../base/target.ts";
+import { BandwidthLimit } from "./bandwidth-limit.ts";
 import { ConnectionPool, type Hold, type PooledConnection, type PoolKey, type Purpose } from "./connection-pool.ts";
+import { openFrameStream } from "./frame-stream.ts";
+import { type ConnectionPurpose, type EdgeRoute, edgeTimeoutsOf, type Gateway, GatewayLinks } from "./gateway-links.ts";
 import { withFailure } from "./node-failures.ts";
 import type { OwnNode } from "./own-node.ts";
-import { wrapChannel } from "../connection/wrap-channel.ts";
 
 /** The fields of a Node that are needed to connect. */
 export type NodeTarget = Pick<Node, "id" | "name" | "address" | "hostKey" | "jump">;

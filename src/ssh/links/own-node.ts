@@ -6,12 +6,12 @@ import { connect } from "node:net";
 import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { HostShell } from "#ports/host-shell.ts";
-import { SSH_COMMAND_FILE } from "../host-files/units.ts";
-import { parseNodeFile } from "../host-files/node-file.ts";
 import { readFileOrEmpty } from "../base/local-file.ts";
-import { LOCAL_SHELL } from "../shell/local-shell.ts";
 import { NODE_FILE } from "../base/paths.ts";
 import { quoteArgv } from "../base/quote.ts";
+import { parseNodeFile } from "../host-files/node-file.ts";
+import { SSH_COMMAND_FILE } from "../host-files/units.ts";
+import { LOCAL_SHELL } from "../shell/local-shell.ts";
 
 export type OwnNode = {
   /** Undefined if this machine is no node, or this process may not open its agent's sockets. */

@@ -1,12 +1,12 @@
 // Checks whether a host meets the requirements of the cluster network: ports, addresses, tools and firewall. Has no
 // side effects.
 
+import { overlaps } from "#core/base/ip-address.ts";
 import { unencryptedHostProblem } from "#core/model/network/mesh-endpoint.ts";
+import { DAVIT_INTERFACES } from "../base/paths.ts";
 import type { HostFacts } from "./facts.ts";
 import type { Finding, PreflightContext } from "./findings.ts";
-import { DAVIT_INTERFACES } from "../base/paths.ts";
 import { planFirewall, planToolInstallation } from "./network-plan.ts";
-import { overlaps } from "#core/base/ip-address.ts";
 
 /** Returns the findings of all network checks, in no particular order. */
 export function checkNetwork(facts: HostFacts, context: PreflightContext): readonly Finding[] {

@@ -3,12 +3,12 @@
 
 import { describeIngressChoices } from "#core/model/nodes/ingress-label.ts";
 import { SSH_USER } from "../base/paths.ts";
+import { type NodeFile, parseNodeFile } from "../host-files/node-file.ts";
 import { architectureOf } from "./architecture.ts";
+import { checkNetwork } from "./check-network.ts";
 import { minimumApiVersion, planEngine } from "./engine-plan.ts";
 import { CLOCK_ERROR_MS, type HostFacts } from "./facts.ts";
 import type { Finding, PreflightContext } from "./findings.ts";
-import { checkNetwork } from "./check-network.ts";
-import { type NodeFile, parseNodeFile } from "../host-files/node-file.ts";
 
 type Check = (facts: HostFacts, context: PreflightContext) => readonly Finding[];
 

@@ -4,8 +4,8 @@
 import { TUNNEL_PORT } from "#core/model/records.ts";
 import { IPTABLES_UNIT_NAME, FIREWALL_RULE_NAME } from "../base/paths.ts";
 import type { HostFile } from "../base/script.ts";
-import type { HostFacts } from "./facts.ts";
 import { iptablesFiles } from "../host-files/iptables.ts";
+import type { HostFacts } from "./facts.ts";
 
 /** A program that the agent runs, and its package name in apt and dnf. */
 type Tool = { readonly program: string; readonly apt: string; readonly dnf: string };

@@ -2,11 +2,11 @@
 // loopback address works only on that host: other nodes would connect to themselves, and so would a restored
 // coordinator. A public address may be open only to the user's own machine.
 
-import type { HostFacts } from "./facts.ts";
-import { DAVIT_INTERFACES } from "../base/paths.ts";
-import type { StepOutcome } from "../base/steps.ts";
 import { isPrivateIpv4, overlaps } from "#core/base/ip-address.ts";
 import type { SshAddress } from "#core/model/records.ts";
+import { DAVIT_INTERFACES } from "../base/paths.ts";
+import type { StepOutcome } from "../base/steps.ts";
+import type { HostFacts } from "./facts.ts";
 
 /** `host` is for SSH. `meshHost` is set if other nodes need a different address. */
 export type ChosenAddress = { readonly host: string; readonly meshHost?: string };

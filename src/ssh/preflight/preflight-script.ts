@@ -12,10 +12,10 @@ import {
   SSH_USER,
   USER_HOME,
 } from "../base/paths.ts";
-import { REFUSAL_PATTERN } from "../host-files/iptables.ts";
-import { TOOL_PROGRAMS } from "./network-plan.ts";
 import { withVariables } from "../base/script.ts";
+import { REFUSAL_PATTERN } from "../host-files/iptables.ts";
 import gatherFactsScript from "../scripts/gather-facts.sh" with { type: "text" };
+import { TOOL_PROGRAMS } from "./network-plan.ts";
 
 /** The kernel modules whose availability is checked. */
 const MODULES = ["overlay", "bridge", "veth", "nf_tables", "ip_tables", "vxlan", "br_netfilter", "wireguard"];

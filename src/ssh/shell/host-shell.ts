@@ -5,9 +5,9 @@ import { constants } from "node:os";
 import type { ClientChannel } from "ssh2";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { ExecOptions, ExecResult, HostShell } from "#ports/host-shell.ts";
-import type { Connection } from "../connection/connection.ts";
 import { quoteArgv, type RootAccess, rootArgv } from "../base/quote.ts";
 import { formatTarget } from "../base/target.ts";
+import type { Connection } from "../connection/connection.ts";
 
 /** The default timeout, long enough for quick bootstrap commands. Installation steps set their own. */
 export const EXEC_TIMEOUT_MS = 60_000;

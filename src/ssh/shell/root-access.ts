@@ -2,11 +2,11 @@
 
 import { DavitError } from "#core/base/errors.ts";
 import type { ExecResult } from "#ports/host-shell.ts";
-import { SshHostShell } from "./host-shell.ts";
-import type { Connection } from "../connection/connection.ts";
 import type { RootAccess } from "../base/quote.ts";
 import { scriptArgv, lastLine } from "../base/script.ts";
+import type { Connection } from "../connection/connection.ts";
 import probeRootScript from "../scripts/probe-root.sh" with { type: "text" };
+import { SshHostShell } from "./host-shell.ts";
 
 export type RootAccessResult =
   | { readonly access: RootAccess }

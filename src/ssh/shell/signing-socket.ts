@@ -2,10 +2,10 @@
 // ssh-agent, and this process signs. The socket is removed when the SSH connection ends.
 
 import { dirname } from "node:path";
+import { scriptArgv } from "../base/script.ts";
 import type { Connection } from "../connection/connection.ts";
 import { runUntilClosed } from "../connection/dial.ts";
 import { serveAsAgent, type SigningKey } from "../keys/agent-protocol.ts";
-import { scriptArgv } from "../base/script.ts";
 import holdFolderScript from "../scripts/hold-folder.sh" with { type: "text" };
 
 /** Creates the socket, in a folder that must not exist yet. Rejects if the SSH server does not allow that. */

@@ -2,10 +2,10 @@
 // authorizes a new key there until the work is done or its connection ends.
 
 import type { JoinRequest } from "#contract/nodes/nodes.ts";
-import type { Connection } from "../connection/connection.ts";
-import { runUntilClosed } from "../connection/dial.ts";
 import { createKeyPair } from "../base/key-pair.ts";
 import { scriptArgv } from "../base/script.ts";
+import type { Connection } from "../connection/connection.ts";
+import { runUntilClosed } from "../connection/dial.ts";
 import holdKeyScript from "../scripts/hold-key.sh" with { type: "text" };
 
 /**

@@ -4,14 +4,14 @@
 import type { JoinRequest } from "#contract/nodes/nodes.ts";
 import type { DavitError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { waitingForRateLimit } from "#ports/rate-limit.ts";
+import type { StepRunner } from "../base/steps.ts";
+import { formatTarget } from "../base/target.ts";
 import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop } from "../connection/connection.ts";
 import type { DialPolicy } from "../connection/dial-policy.ts";
 import { fingerprintOfKeyLine } from "../keys/host-keys.ts";
 import { type ShellOptions, SshHostShell } from "./host-shell.ts";
 import { findRootAccess } from "./root-access.ts";
-import { formatTarget } from "../base/target.ts";
-import type { StepRunner } from "../base/steps.ts";
-import { waitingForRateLimit } from "#ports/rate-limit.ts";
 
 /** The fields of a JoinRequest that are needed to connect. */
 export type UserSshLogin = Omit<JoinRequest, "name" | "labels">;

@@ -3,15 +3,15 @@
 
 import { DavitError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
-import { USER_LOGIN_OPTIONS } from "./user-connection.ts";
+import { formatTarget } from "../base/target.ts";
 import type { ResolveOptions, UserHop, UserRoute } from "../config/resolve.ts";
 import { connect, type Connection, type Hop, TRANSFER_KEEP_ALIVE } from "../connection/connection.ts";
+import { userDialHistories } from "../connection/dial-history-file.ts";
 import { DialPolicy } from "../connection/dial-policy.ts";
+import { openProxyCommand } from "../connection/proxy-command.ts";
 import { hostKeyError } from "../keys/host-keys.ts";
 import { askOnTerminal, type AskPassphrase, Keyring } from "../keys/keyring.ts";
-import { openProxyCommand } from "../connection/proxy-command.ts";
-import { formatTarget } from "../base/target.ts";
-import { userDialHistories } from "../connection/dial-history-file.ts";
+import { USER_LOGIN_OPTIONS } from "./user-connection.ts";
 
 type Environment = ResolveOptions["environment"];
 

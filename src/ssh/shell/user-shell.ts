@@ -3,13 +3,13 @@
 
 import type { Duplex } from "node:stream";
 import type { HostShell } from "#ports/host-shell.ts";
-import type { Connection } from "../connection/connection.ts";
-import { resolveOptionsOf, resolveRoute, type SshFiles } from "../config/resolve.ts";
-import { execGreeted } from "../connection/dial.ts";
 import { RELAY_COMMAND, RELAY_GREETING } from "../base/paths.ts";
-import { userLoginsOf } from "./user-logins.ts";
+import { resolveOptionsOf, resolveRoute, type SshFiles } from "../config/resolve.ts";
+import type { Connection } from "../connection/connection.ts";
+import { execGreeted } from "../connection/dial.ts";
 import { waitingForFreeSession } from "../connection/session-limit.ts";
 import { openRootShell } from "./user-connection.ts";
+import { userLoginsOf } from "./user-logins.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 

@@ -4,10 +4,10 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { afterEach, expect, test } from "vitest";
+import { MAX_IMAGE_VOLUMES } from "#core/model/services/mounts.ts";
 import { DockerEngine } from "#workers/agent/engine/docker-engine.ts";
 import { DockerVolumes } from "#workers/agent/engine/docker-volumes.ts";
 import { EngineHttp } from "#workers/agent/engine/http-client.ts";
-import { MAX_IMAGE_VOLUMES } from "#core/model/services/mounts.ts";
 import { readLastLogLines } from "#workers/agent/engine/run-command.ts";
 import { taskAssignmentOf } from "../agent-world.ts";
 import { type SocketEngine, startSocketEngine } from "./socket-engine.ts";

@@ -1,16 +1,16 @@
 // Tests the requests that the agent sends to the container engine for a task, and how it interprets the responses.
 
 import { describe, expect, test } from "vitest";
+import { registryOf } from "#core/model/access/registry-key.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
+import type { HostPathsByTarget } from "#ports/container-engine.ts";
 import { describeUnsupportedOptions, renderCreateBody } from "#workers/agent/engine/create-body.ts";
 import { classifyError, negotiatedVersion } from "#workers/agent/engine/http-client.ts";
-import { splitReference } from "#workers/agent/engine/image-reference.ts";
 import { withMinimumIntervals } from "#workers/agent/engine/image-health.ts";
+import { splitReference } from "#workers/agent/engine/image-reference.ts";
 import { readContainer, readImage } from "#workers/agent/engine/wire.ts";
-import type { HostPathsByTarget } from "#ports/container-engine.ts";
-import type { TaskAssignment } from "#core/model/assignments.ts";
 import { taskAssignmentOf } from "../agent-world.ts";
-import { registryOf } from "#core/model/access/registry-key.ts";
 
 type Body = { readonly HostConfig: Readonly<Record<string, unknown>> } & Readonly<Record<string, unknown>>;
 

@@ -3,6 +3,7 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { registryOf } from "#core/model/access/registry-key.ts";
 import { encodeExecFrame, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
 import { splitReference } from "#workers/agent/engine/image-reference.ts";
 import { tailOfText, MAX_OUTPUT_BYTES } from "#workers/agent/engine/run-command.ts";
@@ -10,7 +11,6 @@ import { LogFrameDecoder, readJsonLines } from "#workers/agent/engine/streams.ts
 import { LogLineSplitter, MAX_LINE_CHARS } from "#workers/agent/logs/log-lines.ts";
 import { startFailureReason, takenPort } from "#workers/agent/plan/reasons.ts";
 import { taskAssignmentOf } from "../agent-world.ts";
-import { registryOf } from "#core/model/access/registry-key.ts";
 
 function cut(bytes: Uint8Array, at: readonly number[]): readonly Uint8Array[] {
   const places = [...at.map((place) => place % (bytes.length + 1)), bytes.length].toSorted((a, b) => a - b);

@@ -5,9 +5,9 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseLibraryPaths } from "#workers/agent/engine/function-engine.ts";
 import type { Handlers } from "#workers/function/bundle.ts";
+import { clientAddressOf, withClientUrl } from "#workers/function/client-request.ts";
 import { BackgroundTasks, createHandler } from "#workers/function/handler.ts";
 import { parseCallers, findKillReason } from "#workers/function/kill-reason.ts";
-import { clientAddressOf, withClientUrl } from "#workers/function/client-request.ts";
 import { startTimeout, Upload } from "#workers/function/upload.ts";
 
 function serving(fetch: NonNullable<Handlers["fetch"]>) {

@@ -2,8 +2,8 @@
 // A refusal is reported and not retried.
 
 import { describe, expect, test } from "vitest";
-import type { ResourceSpec } from "#core/model/services/service-spec.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { ResourceSpec } from "#core/model/services/service-spec.ts";
 import { renderUpdateBody } from "#workers/agent/engine/create-body.ts";
 import { AgentWorld, taskAssignmentOf } from "../agent-world.ts";
 

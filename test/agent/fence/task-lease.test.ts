@@ -2,8 +2,8 @@
 // happens when it expires.
 
 import { describe, expect, test } from "vitest";
-import { confirmLease, recordHeartbeatSent, initialLease, applyRenewal } from "#workers/agent/session/lease-store.ts";
 import { leaseWaitReason } from "#workers/agent/plan/plan-lease.ts";
+import { confirmLease, recordHeartbeatSent, initialLease, applyRenewal } from "#workers/agent/session/lease-store.ts";
 import { AgentWorld, taskAssignmentOf, taskId } from "../agent-world.ts";
 
 const LEASE_MS = 20_000;

@@ -2,9 +2,9 @@
 
 import { expect, test } from "vitest";
 import { conditionLabels, describeCondition } from "#core/model/nodes/node-conditions.ts";
-import { ConditionMonitor } from "#workers/agent/monitors/condition-monitor.ts";
-import { type Capacity, diskPressure, memoryPressure } from "#workers/agent/host/resource-pressure.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { type Capacity, diskPressure, memoryPressure } from "#workers/agent/host/resource-pressure.ts";
+import { ConditionMonitor } from "#workers/agent/monitors/condition-monitor.ts";
 
 const GIB = 1024 ** 3;
 const PLENTY: Capacity = { free: 10 * GIB, total: 20 * GIB };

@@ -2,9 +2,9 @@
 
 import { describe, expect, test } from "vitest";
 import type { ResolveImageResponse } from "#core/protocol/image-calls.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
 import { ImagePruner, isSpaceShort, KEEP_UNUSED_MS, selectImagesToPrune } from "#workers/agent/images/image-pruner.ts";
 import { AgentWorld, IMAGE, taskAssignmentOf } from "../agent-world.ts";
-import { silentLog } from "#test/fakes/silent-log.ts";
 
 const DAY_MS = 24 * 3_600_000;
 

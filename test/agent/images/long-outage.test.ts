@@ -2,9 +2,9 @@
 // on a device without a battery.
 
 import { expect, test } from "vitest";
-import { ImagePruner } from "#workers/agent/images/image-pruner.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
+import { ImagePruner } from "#workers/agent/images/image-pruner.ts";
 import { type AgentWorld, IMAGE, NODE, sectionsOf, taskAssignmentOf } from "../agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys } from "../coordinator-side.ts";
 import { until } from "../link.ts";

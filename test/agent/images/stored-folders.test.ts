@@ -8,9 +8,9 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { MAX_LAYERS } from "#core/model/services/image.ts";
 import { decodeIndex, type LocalEntry, type PackedFolder, packFolder } from "#core/model/volumes/stored-folder.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { FOLDER_WAIT_MS, NodeFolders } from "#workers/agent/images/node-folders.ts";
 import { ConfigFetcher } from "#workers/agent/state/config-fetcher.ts";
-import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 const MIB = 1024 * 1024;
 const scratch = mkdtempSync(join(tmpdir(), "stored-folders-"));

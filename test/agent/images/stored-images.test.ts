@@ -7,25 +7,25 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { createVerifier } from "#auth/verifier.ts";
+import type { AgentClient } from "#coordinator/agent-client/client.ts";
+import { createImageClient } from "#coordinator/images/image-client.ts";
 import { asId } from "#core/base/ids.ts";
+import type { Node } from "#core/model/records.ts";
 import { blobsOf, referenceOf, type StoredImage } from "#core/model/services/image.ts";
+import type { AgentRequest } from "#core/protocol/agent-api.ts";
+import { BlobStore } from "#images/blob-store.ts";
 import { readArchive } from "#images/read-archive.ts";
+import { decompressed } from "#images/streams.ts";
 import { manifestDigest } from "#images/write-archive.ts";
 import type { DownloadProgress, EngineImage } from "#ports/container-engine.ts";
-import { PEER_FALLBACK_DELAY_MS, FETCH_TIMEOUT_MS, NodeImages } from "#workers/agent/images/node-images.ts";
-import { PeerImageTransfer } from "#workers/agent/images/peer-images.ts";
-import { ensureAgentKey, loadAgentSigner } from "#workers/agent/session/agent-key.ts";
+import { PIECE_BYTES } from "#ssh/install/binary-pieces.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog as log } from "#test/fakes/silent-log.ts";
 import { classicFiles, digestOf, layerOf, pieces, tarOf, readAll } from "#test/images/archives.ts";
-import type { AgentClient } from "#coordinator/agent-client/client.ts";
-import { createImageClient } from "#coordinator/images/image-client.ts";
-import type { Node } from "#core/model/records.ts";
-import type { AgentRequest } from "#core/protocol/agent-api.ts";
-import { BlobStore } from "#images/blob-store.ts";
-import { decompressed } from "#images/streams.ts";
-import { PIECE_BYTES } from "#ssh/install/binary-pieces.ts";
+import { PEER_FALLBACK_DELAY_MS, FETCH_TIMEOUT_MS, NodeImages } from "#workers/agent/images/node-images.ts";
+import { PeerImageTransfer } from "#workers/agent/images/peer-images.ts";
 import { StagedImages } from "#workers/agent/images/staged-images.ts";
+import { ensureAgentKey, loadAgentSigner } from "#workers/agent/session/agent-key.ts";
 
 /** A fake engine that keeps the archives that it loads. */
 class Engine {

@@ -5,11 +5,11 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
 import { PRIORITY_DROP_IN_NAME } from "#ssh/base/paths.ts";
-import { applyPriorities } from "#workers/agent/monitors/priorities.ts";
-import type { RunHostCommand } from "#workers/agent/os/run-command.ts";
-import { lowerPriority } from "#workers/agent/host/low-priority.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
+import { lowerPriority } from "#workers/agent/host/low-priority.ts";
+import { applyPriorities } from "#workers/agent/monitors/priorities.ts";
+import type { RunHostCommand } from "#workers/agent/os/run-command.ts";
 
 test("the agent, the coordinator and their SSH connection get a higher priority on the host, and systemd is reloaded only if its settings changed", async () => {
   const directory = mkdtempSync(`${tmpdir()}/davit-units-`);

@@ -3,9 +3,9 @@
 import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import type { NetworkView } from "#ports/node-network.ts";
-import { COLLECT_READY_TASKS_MS, NetworkStages } from "#workers/agent/network/network-driver.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
+import { COLLECT_READY_TASKS_MS, NetworkStages } from "#workers/agent/network/network-driver.ts";
 
 const HOUR_MS = 3_600_000;
 

@@ -2,11 +2,11 @@
 // a container starts. The agent and the coordinator's session are real, and the network controllers are fakes.
 
 import { beforeAll, describe, expect, test } from "vitest";
-import { FIRST_PROTOCOL } from "#core/model/features.ts";
-import type { EpochHistory } from "#core/model/nodes/lease.ts";
-import type { MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "#core/model/network/routes.ts";
-import { asId, type TaskId } from "#core/base/ids.ts";
 import { createVerifier } from "#auth/verifier.ts";
+import { asId, type TaskId } from "#core/base/ids.ts";
+import { FIRST_PROTOCOL } from "#core/model/features.ts";
+import type { MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "#core/model/network/routes.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { NetworkController, NetworkView } from "#ports/node-network.ts";
 import type { PeerLinks } from "#ports/peer-links.ts";
 import { createHasher } from "#system/hasher.ts";

@@ -18,8 +18,8 @@ import { join, posix } from "node:path";
 import { array, assert as check, constantFrom, nat, property, record } from "fast-check";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { readFolder } from "#compose-disk/read-folder.ts";
-import { decodeFolder, encodeFolder, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { decodeFolder, encodeFolder, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
 import { writeFolder } from "#workers/agent/os/write-folder.ts";
 
 let here: string;

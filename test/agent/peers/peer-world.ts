@@ -9,10 +9,10 @@ import { asId, type NodeId } from "#core/base/ids.ts";
 import type { Endpoint, MeshNode, MeshRoutes, EndpointState } from "#core/model/network/routes.ts";
 import type { PeerLinks, PeerStream } from "#ports/peer-links.ts";
 import type { Claims, Signer } from "#ports/signer.ts";
-import { Peers } from "#workers/agent/peers/peers.ts";
 import { FakeClock, settle } from "#test/fakes/fake-clock.ts";
-import { taskId } from "../agent-world.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
+import { Peers } from "#workers/agent/peers/peers.ts";
+import { taskId } from "../agent-world.ts";
 import { until } from "../link.ts";
 
 export const [SELF, PEER, THIRD] = [1, 2, 3].map((number) => asId<"node">(`n${number}`.padEnd(25, "0"))) as [

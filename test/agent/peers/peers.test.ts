@@ -2,8 +2,8 @@
 // much they may send.
 
 import { beforeEach, describe, expect, test } from "vitest";
-import { taskId } from "../agent-world.ts";
 import { settle } from "#test/fakes/fake-clock.ts";
+import { taskId } from "../agent-world.ts";
 import { until } from "../link.ts";
 import {
   endpoint,

@@ -3,9 +3,9 @@
 
 import { beforeEach, describe, expect, test } from "vitest";
 import { createVerifier } from "#auth/verifier.ts";
+import { settle } from "#test/fakes/fake-clock.ts";
 import { MeshTraffic } from "#workers/agent/peers/mesh-traffic.ts";
 import { PEER_INTERVAL_MS } from "#workers/agent/peers/peers.ts";
-import { settle } from "#test/fakes/fake-clock.ts";
 import { taskId } from "../agent-world.ts";
 import { until } from "../link.ts";
 import { acknowledgementCount, endpoint, keys, nodeOf, PEER, PeerWorld, type Queue, SELF } from "./peer-world.ts";

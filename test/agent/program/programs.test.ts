@@ -1,6 +1,8 @@
 // Tests what the agent tells systemd about a program: the files in its sandbox, its settings, its limits and its user.
 
 import { expect, test } from "vitest";
+import { template } from "#test/fakes/world-model.ts";
+import { unitNames } from "#workers/agent/host/program-names.ts";
 import { parseCgroups } from "#workers/agent/host/usage.ts";
 import type { RunHostCommand } from "#workers/agent/os/run-command.ts";
 import { type HostEntry, visibleHostPaths } from "#workers/agent/program/host-files.ts";
@@ -8,8 +10,6 @@ import { execProblem } from "#workers/agent/program/systemd-driver.ts";
 import { limitsCommand, programCommand, type ProgramUnit } from "#workers/agent/program/units.ts";
 import { ensureStackUser } from "#workers/agent/program/users.ts";
 import { writeWarning } from "#workers/agent/program/write-warning.ts";
-import { template } from "#test/fakes/world-model.ts";
-import { unitNames } from "#workers/agent/host/program-names.ts";
 
 const ID = "ab".repeat(32);
 const { container, resources } = template({ image: "davit:program" });

@@ -3,9 +3,9 @@
 
 import { describe, expect, test } from "vitest";
 import type { EpochHistory } from "#core/model/nodes/lease.ts";
-import { EpochStore } from "#workers/agent/session/epoch-store.ts";
 import { settle } from "#test/fakes/fake-clock.ts";
 import { MemoryDisk } from "#test/fakes/memory-disk.ts";
+import { EpochStore } from "#workers/agent/session/epoch-store.ts";
 
 const A = { epoch: 1, nonce: "a" };
 const B = { epoch: 2, nonce: "b" };

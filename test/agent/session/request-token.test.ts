@@ -6,9 +6,9 @@ import { createIssuerKey, type IssuerKeyPair } from "#auth/keys.ts";
 import { createSigner } from "#auth/signer.ts";
 import { createVerifier } from "#auth/verifier.ts";
 import type { Claims } from "#ports/signer.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { checkRequestToken, type RequestContext } from "#workers/agent/session/check-token.ts";
 import { CoordinatorClock } from "#workers/agent/session/issuer.ts";
-import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { NODE_ID } from "../agent-world.ts";
 
 const ISSUER_MS = 1_900_000_000_000;

@@ -2,12 +2,12 @@
 // being written when the newer session's update arrives. The newer update must win, in memory and on disk.
 
 import { describe, expect, test } from "vitest";
-import { RoutesStore } from "#workers/agent/state/routes-store.ts";
 import { createHasher } from "#system/hasher.ts";
-import { AssignmentStore } from "#workers/agent/state/assignment-store.ts";
-import { IssuerKeys } from "#workers/agent/session/issuer.ts";
 import { settle } from "#test/fakes/fake-clock.ts";
 import { MemoryDisk } from "#test/fakes/memory-disk.ts";
+import { IssuerKeys } from "#workers/agent/session/issuer.ts";
+import { AssignmentStore } from "#workers/agent/state/assignment-store.ts";
+import { RoutesStore } from "#workers/agent/state/routes-store.ts";
 
 const OLDER = { epoch: 5, generation: 20 };
 const NEWER = { epoch: 16, generation: 89 };

@@ -4,8 +4,8 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { HostFreezer } from "#workers/agent/sleep/host-freezer.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
+import { HostFreezer } from "#workers/agent/sleep/host-freezer.ts";
 
 const CONTAINER = { id: "abc", pid: 7, address: "10.210.1.10" };
 const root = mkdtempSync(join(tmpdir(), "davit-freezer-"));

@@ -2,10 +2,10 @@
 
 import { expect, test } from "vitest";
 import type { ServiceRoutes } from "#core/model/network/routes.ts";
-import { type Freezer, LightSleep, type RunningContainer } from "#workers/agent/sleep/light-sleep.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
 import { template } from "#test/fakes/world-model.ts";
+import { type Freezer, LightSleep, type RunningContainer } from "#workers/agent/sleep/light-sleep.ts";
 import { AgentWorld, taskAssignmentOf, taskId } from "../agent-world.ts";
 
 const HEALTH = { ...template().health, probe: { kind: "http", port: 80, path: "/" }, intervalMs: 1_000 } as const;

@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import type { ConfigRequest } from "#core/protocol/frames.ts";
-import { ConfigFetcher } from "#workers/agent/state/config-fetcher.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { ConfigFetcher } from "#workers/agent/state/config-fetcher.ts";
 
 test("the agent fetches configs one chunk at a time, even after one config was missing, and stops when the coordinator disconnects", async () => {
   const asked: ConfigRequest[] = [];

@@ -3,13 +3,13 @@
 
 import { createHash } from "node:crypto";
 import { beforeAll, describe, expect, test } from "vitest";
-import { encodeFolder, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
 import type { ConfigMount } from "#core/model/services/mounts.ts";
+import { encodeFolder, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
 import { type AgentFrame, CONFIG_PART_CHARS } from "#core/protocol/frames.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
 import { CHUNK_TIMEOUT_MS } from "#workers/agent/state/config-fetcher.ts";
 import { assignStateToNode } from "#workers/agent/state/identity.ts";
 import { type AgentWorld, NODE, sectionsOf, taskAssignmentOf } from "../agent-world.ts";
-import { silentLog } from "#test/fakes/silent-log.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "../coordinator-side.ts";
 import { type Link, until } from "../link.ts";
 

@@ -2,8 +2,8 @@
 // continue, and finished tasks stay finished.
 
 import { beforeAll, expect, test } from "vitest";
-import type { TaskStatus } from "#core/model/records.ts";
 import { mergeStatus } from "#core/assignments/merge-status.ts";
+import type { TaskStatus } from "#core/model/records.ts";
 import type { AgentWorld } from "../agent-world.ts";
 import { CLUSTER_ID, NODE, sectionsOf, taskId, taskAssignmentOf } from "../agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "../coordinator-side.ts";

@@ -2,8 +2,8 @@
 // containers from memory and deletes them with the last task that uses them.
 
 import { beforeAll, expect, test } from "vitest";
-import type { SecretMount } from "#core/model/services/mounts.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { SecretMount } from "#core/model/services/mounts.ts";
 import { type AgentWorld, NODE, sectionsOf, taskAssignmentOf } from "../agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "../coordinator-side.ts";
 import { until } from "../link.ts";

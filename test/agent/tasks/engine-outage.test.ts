@@ -6,13 +6,13 @@ import { tmpdir } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import { EngineError } from "#ports/container-engine.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { FakeEngine } from "#test/fakes/fake-engine.ts";
+import { template } from "#test/fakes/world-model.ts";
 import { liveContainers } from "#workers/agent/host/live-containers.ts";
 import { NodeInfoReader } from "#workers/agent/host/node-info.ts";
 import { Prober } from "#workers/agent/tasks/prober.ts";
 import { createProbeRunner } from "#workers/agent/tasks/probes.ts";
-import { FakeClock } from "#test/fakes/fake-clock.ts";
-import { FakeEngine } from "#test/fakes/fake-engine.ts";
-import { template } from "#test/fakes/world-model.ts";
 
 class StoppedEngine extends FakeEngine {
   override ping(): Promise<never> {

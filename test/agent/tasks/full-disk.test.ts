@@ -3,10 +3,10 @@
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
-import { startDiskRecovery } from "#workers/agent/host/disk-recovery.ts";
 import { DiskReserve } from "#disk/reserve.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
+import { startDiskRecovery } from "#workers/agent/host/disk-recovery.ts";
 
 test("on a full disk, the agent's writes use as much reserved disk space as they need, and fail once that space is used up", async () => {
   const directory = mkdtempSync(`${tmpdir()}/davit-reserve-`);

@@ -3,9 +3,9 @@
 import { type AddressInfo, createServer } from "node:net";
 import { Server, ServerCredentials, type ServerUnaryCall, type sendUnaryData, status } from "@grpc/grpc-js";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { createProbeRunner } from "#workers/agent/tasks/probes.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { FakeEngine } from "#test/fakes/fake-engine.ts";
+import { createProbeRunner } from "#workers/agent/tasks/probes.ts";
 import { taskId } from "../agent-world.ts";
 
 const LONG_NAME = "shop.".repeat(40);

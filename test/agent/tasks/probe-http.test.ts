@@ -2,10 +2,10 @@
 
 import { gzipSync } from "node:zlib";
 import { expect, onTestFinished, test } from "vitest";
-import { MAX_OUTPUT_BYTES } from "#workers/agent/engine/run-command.ts";
-import { createProbeRunner } from "#workers/agent/tasks/probes.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { FakeEngine } from "#test/fakes/fake-engine.ts";
+import { MAX_OUTPUT_BYTES } from "#workers/agent/engine/run-command.ts";
+import { createProbeRunner } from "#workers/agent/tasks/probes.ts";
 import { taskId } from "../agent-world.ts";
 
 test("an HTTP health check calls the task's address and port, whatever its path starts with", async () => {

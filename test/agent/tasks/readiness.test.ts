@@ -2,11 +2,11 @@
 
 import { describe, expect, test } from "vitest";
 import { readinessPortsOf, withExposedPorts } from "#core/assignments/readiness-ports.ts";
-import type { PortSpec, ServiceSpec } from "#core/model/services/service-spec.ts";
 import type { ReadinessPorts, TaskAssignment } from "#core/model/assignments.ts";
-import { readListenersOfProcess, readSocketCounters } from "#workers/agent/host/listening.ts";
+import type { PortSpec, ServiceSpec } from "#core/model/services/service-spec.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";
 import { template } from "#test/fakes/world-model.ts";
+import { readListenersOfProcess, readSocketCounters } from "#workers/agent/host/listening.ts";
 import { AgentWorld, taskAssignmentOf } from "../agent-world.ts";
 
 async function started(changes: Partial<TaskAssignment>, ...listeners: readonly string[]): Promise<AgentWorld> {

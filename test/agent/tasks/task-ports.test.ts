@@ -1,8 +1,8 @@
 // Tests which of the host's listening ports count as those of tasks.
 
 import { expect, test } from "vitest";
-import { hostPortsOfTasks } from "#workers/agent/tasks/task-ports.ts";
 import type { TaskRun } from "#workers/agent/plan/types.ts";
+import { hostPortsOfTasks } from "#workers/agent/tasks/task-ports.ts";
 import { taskId } from "../agent-world.ts";
 
 test.each([

@@ -6,8 +6,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { DataWatch } from "#workers/agent/volumes/data-watch.ts";
 import { template } from "#test/fakes/world-model.ts";
+import { DataWatch } from "#workers/agent/volumes/data-watch.ts";
 
 const TASK = { taskId: "t1", container: template({ volume: "data" }).container } as TaskAssignment;
 

@@ -13,9 +13,9 @@ import type { Node } from "#core/model/records.ts";
 import { UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
 import type { EngineVolume, EngineVolumes, MountingContainer } from "#ports/engine-volumes.ts";
 import { createSystemClock } from "#system/clock.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
 import { runOnHost } from "#workers/agent/os/run-command.ts";
 import { serveVolumeOperation } from "#workers/agent/volumes/serve-operation.ts";
-import { silentLog } from "#test/fakes/silent-log.ts";
 
 const clock = createSystemClock();
 

@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import { checkForeignBackups } from "#core/backups/ownership.ts";
-import { unclaimedVolume } from "#core/commands/backups/backup-sources.ts";
 import { asId } from "#core/base/ids.ts";
+import { unclaimedVolume } from "#core/commands/backups/backup-sources.ts";
 import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 import { grant, setUp } from "./set-up.ts";
 

@@ -1,8 +1,8 @@
 // Tests through the API how confined tokens are created, and which settings need a grant.
 
 import { describe, expect, test } from "vitest";
-import { isGranted } from "#core/model/access/grants.ts";
 import { scopesOfRole } from "#auth/roles.ts";
+import { isGranted } from "#core/model/access/grants.ts";
 import { deploy, refusal, serve } from "../serving.ts";
 import { backup, confinedTo, forbidden, grant, MOUNTS_D, route, setUp, stack, X } from "./set-up.ts";
 

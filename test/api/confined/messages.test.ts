@@ -2,8 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 import type { StackSpec } from "#contract/services/service-spec.ts";
-import { withAdminNotes } from "#core/confinement/hidden-texts.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { withAdminNotes } from "#core/confinement/hidden-texts.ts";
 import { deploy, refusal, type Serving } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, route, setUp, stack, WITH_DATA } from "./set-up.ts";
 

@@ -1,12 +1,12 @@
 // Tests through the API that a confined token cannot reach another stack's objects or leftovers by their names.
 
 import { describe, expect, test } from "vitest";
-import { checkForeignBackups } from "#core/backups/ownership.ts";
-import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 import type { StackSpec } from "#contract/services/service-spec.ts";
-import { unclaimedVolume } from "#core/commands/backups/backup-sources.ts";
+import { checkForeignBackups } from "#core/backups/ownership.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
+import { unclaimedVolume } from "#core/commands/backups/backup-sources.ts";
+import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 import { deploy, refusal } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, route, setUp, stack, WITH_DATA, X } from "./set-up.ts";
 

@@ -5,9 +5,9 @@
 import { expect } from "vitest";
 import type { DavitClient } from "#client/types.ts";
 import type { StackSpec } from "#contract/services/service-spec.ts";
-import { specOf } from "#core/facts/services/current-version.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { specOf } from "#core/facts/services/current-version.ts";
 import { secretUses } from "#core/model/access/secret.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { copyState, RECORD_KINDS, type State } from "#core/model/world.ts";

@@ -6,8 +6,8 @@ import { createOneOff, createOneOffFromTemplate } from "#core/commands/stacks/on
 import { confine } from "#core/confinement/confine.ts";
 import { withForeignNames } from "#core/confinement/foreign-names.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
-import { confinedTo, forbidden, grant, MOUNTS_D, route, setUp, stack, X } from "./set-up.ts";
 import { deploy, refusal } from "../serving.ts";
+import { confinedTo, forbidden, grant, MOUNTS_D, route, setUp, stack, X } from "./set-up.ts";
 
 const onNetwork = (network: object, name = "ci"): StackSpec =>
   stack({ networks: ["n"] }, { networks: { n: network } }, name);

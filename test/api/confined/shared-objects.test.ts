@@ -2,13 +2,13 @@
 
 import { describe, expect, test } from "vitest";
 import { confinedBackend, createSearchQueues, MAX_SEARCHES_PER_NODE } from "#api/confined/backend.ts";
+import { asId } from "#core/base/ids.ts";
 import { checkKeysAreNotEmpty } from "#core/commands/backups/backup-secrets.ts";
 import { repositoryCheckKey } from "#core/commands/backups/repository-checks.ts";
 import { visibleState } from "#core/confinement/visible-state.ts";
-import { asId } from "#core/base/ids.ts";
+import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { deploy, refusal, serve } from "../serving.ts";
 import { backup, confinedTo, forbidden, grant, MOUNTS_D, route, setUp, stack } from "./set-up.ts";
-import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 
 const WITH_BACKUP = stack(MOUNTS_D, backup({ repository: "/b" }));
 

@@ -3,10 +3,10 @@
 import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 import { templateFor, withSites } from "#test/fakes/sites.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { collect, serve, until } from "../serving.ts";
-import { pinFrom } from "#test/fakes/pins.ts";
 
 async function deployed(constraint: string, clock = new FakeClock()) {
   const serving = await serve({ clock });

@@ -3,15 +3,15 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
-import { withFailureHistory } from "#core/facts/services/crash-loops.ts";
 import { DiskFullError } from "#core/base/errors.ts";
+import { withFailureHistory } from "#core/facts/services/crash-loops.ts";
 import type { Task, TaskStatus } from "#core/model/records.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { settle } from "#test/fakes/fake-clock.ts";
+import { allLists, pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";
 import { deploy, serve, type Serving } from "../serving.ts";
-import { allLists, pinFrom } from "#test/fakes/pins.ts";
 
 const [MINUTE_MS, DAY_MS] = [60_000, 86_400_000];
 

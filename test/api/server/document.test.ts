@@ -1,14 +1,14 @@
 // Validates a real response of every operation against the published OpenAPI document, because clients are generated
 // from it. The validator is independent of the schemas in the code.
 
-import { Ajv2020, type ValidateFunction } from "ajv/dist/2020.js";
 import addFormats from "ajv-formats";
+import { Ajv2020, type ValidateFunction } from "ajv/dist/2020.js";
 import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
+import { startReceiver } from "#test/fakes/http-receiver.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";
 import { configOf, digestOf } from "#test/images/archives.ts";
-import { startReceiver } from "#test/fakes/http-receiver.ts";
 import { populateCluster, ownCertificate } from "../populate-cluster.ts";
 import { serve, type Serving } from "../serving.ts";
 

@@ -3,10 +3,10 @@
 
 import { connect, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
+import type { ApiContext } from "#api/server/context.ts";
 import { IdempotencyCache } from "#api/server/idempotency-cache.ts";
 import { MAX_REQUESTS_PER_TOKEN } from "#api/server/limits.ts";
 import { MIN_PROGRESS_BYTES, PROGRESS_INTERVAL_MS, RequestBodyReader } from "#api/server/request-body.ts";
-import type { ApiContext } from "#api/server/context.ts";
 import type { DavitClient } from "#client/types.ts";
 import type { LogMessage } from "#contract/services/tasks.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";

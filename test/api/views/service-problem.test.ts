@@ -7,10 +7,10 @@ import type { ServiceView } from "#contract/services/services.ts";
 import { asId } from "#core/base/ids.ts";
 import { withoutIdleReplicas } from "#core/model/scale.ts";
 import { advanceTask } from "#test/fakes/model-agents.ts";
+import { allLists, pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB, template, UNTIL_DONE, WorldModel } from "#test/fakes/world-model.ts";
 import { deploy, serve } from "../serving.ts";
-import { allLists, pinFrom } from "#test/fakes/pins.ts";
 
 const one = { kind: "replicated", replicas: 1 } as const;
 

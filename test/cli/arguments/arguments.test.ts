@@ -3,11 +3,11 @@
 
 import { describe, expect, test } from "vitest";
 import { prepareArguments } from "#cli/arguments/arguments.ts";
-import { parseHosts } from "#cli/connection/connect.ts";
 import { parseDuration } from "#cli/base/durations.ts";
-import { parseDurationMs } from "#core/base/duration.ts";
 import { exitCodeOf, exitCodeFromStricli } from "#cli/base/exit-codes.ts";
 import { parseLabelChanges, parseLabels, parseVariables } from "#cli/base/labels.ts";
+import { parseHosts } from "#cli/connection/connect.ts";
+import { parseDurationMs } from "#core/base/duration.ts";
 
 describe("argument preprocessing", () => {
   test("running davit without arguments or with the help command is the same as davit --help", () => {

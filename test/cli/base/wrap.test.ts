@@ -2,10 +2,10 @@
 
 import { expect, test } from "vitest";
 import { printInfo, printJson, printResult } from "#cli/base/context.ts";
-import { LiveLines } from "#cli/render/live.ts";
-import { noteOf, statusOf } from "#cli/operations/wait/service-status.ts";
-import { renderTable } from "#cli/render/table.ts";
 import { wrapLines, wrapWords } from "#cli/base/wrap.ts";
+import { noteOf, statusOf } from "#cli/operations/wait/service-status.ts";
+import { LiveLines } from "#cli/render/live.ts";
+import { renderTable } from "#cli/render/table.ts";
 import { referenceOf } from "#core/model/services/image.ts";
 import { Harness } from "../harness.ts";
 import { progressView } from "../views.ts";

@@ -3,8 +3,8 @@
 import { describe, expect, test } from "vitest";
 import { nodeViews } from "#api/views/nodes/node-views.ts";
 import { renderNodes } from "#cli/commands/nodes/commands.ts";
-import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deploy, serve, until } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { UNTIL_DONE } from "#test/fakes/world-model.ts";
 import { Harness } from "../harness.ts";
 import { folderWith, shop } from "./running-shop.ts";

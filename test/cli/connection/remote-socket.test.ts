@@ -2,9 +2,9 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import { findRemoteSocket } from "#cli/connection/remote-socket.ts";
-import { connectAsUser } from "#ssh/shell/user-connection.ts";
-import { DialPolicy } from "#ssh/connection/dial-policy.ts";
 import { INSTALLED_SOCKET } from "#ssh/base/paths.ts";
+import { DialPolicy } from "#ssh/connection/dial-policy.ts";
+import { connectAsUser } from "#ssh/shell/user-connection.ts";
 import { credentialsOf, makeKey, startFakeHost } from "#test/ssh/fake-host.ts";
 
 const SUDO_SOCKET = "/run/davit-sudo.a1b2c3/davit.sock";

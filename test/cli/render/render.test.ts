@@ -1,16 +1,16 @@
 // Tests how the CLI renders tables, times, errors and progress as text.
 
 import { describe, expect, test } from "vitest";
-import { renderNodes } from "#cli/commands/nodes/commands.ts";
 import { sanitize, sanitizeKeepingColors, toSafeJson } from "#cli/base/sanitize.ts";
+import { renderNodes } from "#cli/commands/nodes/commands.ts";
 import { createColorizer } from "#cli/render/color.ts";
 import { renderError, renderErrorAsJson } from "#cli/render/error.ts";
 import { LiveLines } from "#cli/render/live.ts";
 import { truncate, renderTable } from "#cli/render/table.ts";
 import { renderTasks } from "#cli/render/tasks.ts";
-import { formatBytes } from "#core/base/format-bytes.ts";
 import { formatAge, formatDuration } from "#client/units.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { renderScreen } from "../harness.ts";
 import { nodeView, NOW_MS, taskView } from "../views.ts";
 

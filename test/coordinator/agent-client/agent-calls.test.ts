@@ -1,8 +1,8 @@
 // Tests calls from the coordinator to an agent whose connection closes in the middle of the response. The error must
 // name the node.
 
-import { connect, createServer, type Server } from "node:net";
 import { mkdtemp, rm } from "node:fs/promises";
+import { connect, createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";

@@ -2,10 +2,10 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import { CommitQueue } from "#coordinator/base/commit-queue.ts";
-import { renewCertificate, validateCertificateReferences } from "#core/commands/network/certificates.ts";
-import { buildCertificateSection } from "#core/routes/ingress-routes.ts";
 import { CertificateController } from "#coordinator/certificates/certificate-controller.ts";
+import { renewCertificate, validateCertificateReferences } from "#core/commands/network/certificates.ts";
 import { emptyState } from "#core/model/world.ts";
+import { buildCertificateSection } from "#core/routes/ingress-routes.ts";
 import { type CertificateIssuer, IssueRefusedError, type IssueRequest } from "#ports/certificate-issuer.ts";
 import type { Store } from "#ports/store.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";

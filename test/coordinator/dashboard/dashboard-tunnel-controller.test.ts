@@ -3,8 +3,8 @@
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
 import { DashboardTunnelController } from "#coordinator/dashboard/tunnel-controller.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { WorldModel } from "#test/fakes/world-model.ts";

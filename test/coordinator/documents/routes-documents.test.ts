@@ -1,10 +1,10 @@
 // Tests incremental updates of the routes: they equal a full rebuild, and unchanged sections are reused.
 
 import { describe, expect, test } from "vitest";
+import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";
 import { asId } from "#core/base/ids.ts";
 import type { Change } from "#core/model/records.ts";
 import { applyChanges, copyState } from "#core/model/world.ts";
-import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";
 import { createHasher } from "#system/hasher.ts";
 import { diffStates } from "#test/fakes/difference.ts";
 import { networkOf } from "#test/fakes/stacks.ts";

@@ -1,9 +1,9 @@
 // Tests which routes a node is sent, depending on the version that its agent reports.
 
 import { expect, test } from "vitest";
-import type { Routes } from "#core/model/network/routes.ts";
 import { RoutesSender } from "#coordinator/documents/routes-sender.ts";
 import { RoutesUpdateCache } from "#coordinator/documents/routes-updates.ts";
+import type { Routes } from "#core/model/network/routes.ts";
 import type { RoutesFrame } from "#core/protocol/frames.ts";
 
 function network(name: string): Routes["sections"] {

@@ -14,9 +14,9 @@ import type { Endpoint, MeshRoutes, Routes, RoutesSection, ServiceRoutes } from 
 import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
 import { ROUTES_PART_BYTES, type RoutesFrame } from "#core/protocol/frames.ts";
 import { createHasher } from "#system/hasher.ts";
+import { MemoryDisk } from "#test/fakes/memory-disk.ts";
 import { joinRoutesParts } from "#workers/agent/state/routes-parts.ts";
 import { RoutesStore } from "#workers/agent/state/routes-store.ts";
-import { MemoryDisk } from "#test/fakes/memory-disk.ts";
 
 type Sections = Routes["sections"];
 

@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import { DefaultManagerController } from "#coordinator/nodes/default-manager-controller.ts";
-import { removeNode, updateNode } from "#core/commands/nodes/nodes.ts";
 import type { Command } from "#core/commands/base/command.ts";
+import { removeNode, updateNode } from "#core/commands/nodes/nodes.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { parseConstraint } from "#core/facts/nodes/constraint.ts";
 import { commandContext } from "#test/fakes/command-context.ts";

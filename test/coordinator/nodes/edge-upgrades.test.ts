@@ -2,9 +2,9 @@
 
 import { expect, test } from "vitest";
 import { EdgeUpgradeController } from "#coordinator/nodes/edge-upgrade-controller.ts";
-import { requestEdgeUpgrade } from "#core/commands/nodes/edge-upgrades.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
+import { requestEdgeUpgrade } from "#core/commands/nodes/edge-upgrades.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";

@@ -2,15 +2,15 @@
 // capacity for five minutes.
 
 import { describe, expect, test } from "vitest";
+import { CommitQueue } from "#coordinator/base/commit-queue.ts";
+import { RebalanceController } from "#coordinator/scheduler/rebalance-controller.ts";
+import { isHealthy } from "#core/facts/services/tasks.ts";
 import type { DavitEvent } from "#core/model/records.ts";
 import type { TaskTemplate } from "#core/model/services/service-spec.ts";
 import { versionKey } from "#core/model/world.ts";
-import { isHealthy } from "#core/facts/services/tasks.ts";
-import { CommitQueue } from "#coordinator/base/commit-queue.ts";
-import { RebalanceController } from "#coordinator/scheduler/rebalance-controller.ts";
 import type { Store } from "#ports/store.ts";
-import { controllerContext } from "#test/fakes/controller-context.ts";
 import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated } from "#test/core/place/placing.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { template, type WorldModel } from "#test/fakes/world-model.ts";
 

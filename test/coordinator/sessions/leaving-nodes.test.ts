@@ -5,9 +5,9 @@ import { expect, test } from "vitest";
 import type { CommitQueue, CommitRequest } from "#coordinator/base/commit-queue.ts";
 import { ShuttingDownNodes } from "#coordinator/sessions/shutting-down-nodes.ts";
 import type { State } from "#core/model/world.ts";
+import { nodeId, nodes, placesOf, replicated } from "#test/core/place/placing.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
 import { template } from "#test/fakes/world-model.ts";
-import { nodeId, nodes, placesOf, replicated } from "#test/core/place/placing.ts";
 
 test("while a node shuts down, the coordinator reports to it how many of its tasks are still moving, and emits a single event for these moves", () => {
   const world = nodes(2);

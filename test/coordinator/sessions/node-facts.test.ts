@@ -2,13 +2,13 @@
 // are no longer reported.
 
 import { expect, test } from "vitest";
+import type { CommitQueue, CommitRequest } from "#coordinator/base/commit-queue.ts";
+import { ReportBatcher } from "#coordinator/sessions/report-batcher.ts";
 import { asId } from "#core/base/ids.ts";
 import type { State } from "#core/model/world.ts";
 import { applyChanges } from "#core/model/world.ts";
-import type { CommitQueue, CommitRequest } from "#coordinator/base/commit-queue.ts";
-import { ReportBatcher } from "#coordinator/sessions/report-batcher.ts";
-import { silentLog } from "#test/fakes/silent-log.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
 import { WorldModel } from "#test/fakes/world-model.ts";
 
 test("a node's network error and protocol version are cleared when its agent stops reporting them", async () => {

@@ -2,10 +2,10 @@
 // a full disk do not distort the result.
 
 import { describe, expect, test } from "vitest";
-import { DiskFullError } from "#core/base/errors.ts";
-import { asId } from "#core/base/ids.ts";
 import { CommitQueue } from "#coordinator/base/commit-queue.ts";
 import { PresenceController } from "#coordinator/sessions/presence-controller.ts";
+import { DiskFullError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Commit, Store } from "#ports/store.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";

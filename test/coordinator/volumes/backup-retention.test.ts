@@ -2,10 +2,10 @@
 // again.
 
 import { expect, test } from "vitest";
-import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { hasProtectedBackups } from "#core/backups/holds.ts";
 import { restoreVolume } from "#core/commands/backups/volume-backups.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
 import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import { importVolume, moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { applyChanges } from "#core/model/world.ts";

@@ -4,10 +4,10 @@
 import { randomBytes } from "node:crypto";
 import { expect } from "vitest";
 import { volumeBackupView } from "#api/views/volumes/backup-views.ts";
-import { createSecretEncrypter } from "#auth/secret-values.ts";
 import { decrypt } from "#auth/encryption.ts";
-import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
+import { createSecretEncrypter } from "#auth/secret-values.ts";
 import type { BackupTarget } from "#coordinator/volumes/clients/repository-client.ts";
+import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
 import { VolumeBackupController } from "#coordinator/volumes/volume-backup-controller.ts";
 import { backUpVolume } from "#core/commands/backups/volume-backups.ts";
 import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";

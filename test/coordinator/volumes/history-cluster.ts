@@ -1,21 +1,21 @@
 // Defines a test fixture: the real volume controllers and the agents' real volume stores, on nodes whose disks are in
 // memory. The stack has one database with the volume `data`.
 
+import { volumeView } from "#api/views/volumes/volume-views.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import type { Controller } from "#coordinator/controllers/controller.ts";
+import type { VolumeStoreClient } from "#coordinator/volumes/clients/volume-store-client.ts";
 import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
 import { VolumeInventoryController } from "#coordinator/volumes/volume-inventory-controller.ts";
 import { VolumeReplicaController } from "#coordinator/volumes/volume-replica-controller.ts";
-import type { VolumeStoreClient } from "#coordinator/volumes/clients/volume-store-client.ts";
 import { VolumeTransferController } from "#coordinator/volumes/volume-transfer-controller.ts";
-import { volumeView } from "#api/views/volumes/volume-views.ts";
-import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { taskAssignment } from "#core/assignments/assignments.ts";
+import { asId, idSourceFrom } from "#core/base/ids.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import { useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { asId, idSourceFrom } from "#core/base/ids.ts";
 import type { Node, Volume } from "#core/model/records.ts";
 import { type StagingKind, stagingName } from "#core/model/volumes/staging-volume.ts";
 import { applyChanges, copyState, RECORD_KINDS, type State, type World } from "#core/model/world.ts";

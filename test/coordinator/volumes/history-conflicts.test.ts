@@ -2,19 +2,19 @@
 // data, and the user chooses if davit cannot.
 
 import { expect, test } from "vitest";
-import { scaleService } from "#core/commands/services/services.ts";
-import { confirmDead } from "#core/commands/nodes/nodes.ts";
-import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
-import { abandonVolumeData, removeStaleData } from "#core/commands/volumes/volumes.ts";
+import { asId } from "#core/base/ids.ts";
 import { unchanged } from "#core/commands/base/command.ts";
 import { awaitVolumesOf } from "#core/commands/nodes/node-data.ts";
-import { asId } from "#core/base/ids.ts";
+import { confirmDead } from "#core/commands/nodes/nodes.ts";
+import { scaleService } from "#core/commands/services/services.ts";
+import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { abandonVolumeData, removeStaleData } from "#core/commands/volumes/volumes.ts";
 import { applyChanges, copyState } from "#core/model/world.ts";
 import { reconcileInventories } from "#core/volume-history/reconcile-inventories.ts";
-import { commandContext } from "#test/fakes/command-context.ts";
-import { HistoryCluster } from "./history-cluster.ts";
-import { pinFrom } from "#test/fakes/pins.ts";
 import { putPin } from "#core/volumes/copy-list.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
+import { HistoryCluster } from "./history-cluster.ts";
 import { COPY, problemsOf, promote, RENEWAL_TURN_MS, started } from "./history-steps.ts";
 
 /** Promotes the copy on n2 and writes to it. Then restores a backup of the coordinator in which the task runs on n1. */

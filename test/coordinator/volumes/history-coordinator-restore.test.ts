@@ -3,20 +3,20 @@
 
 import { expect, test } from "vitest";
 import { AssignmentDocuments } from "#coordinator/documents/assignment-documents.ts";
-import { removeService } from "#core/commands/services/services.ts";
-import { confirmDead, confirmUnknownHostDead, updateNode } from "#core/commands/nodes/nodes.ts";
-import { planVolumeReplicas } from "#core/commands/volumes/volume-replicas.ts";
-import { backupReadiness } from "#core/commands/backups/due-backups.ts";
-import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
 import { hasSameOriginAsLastBackup } from "#core/backups/kept-backups.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { asId } from "#core/base/ids.ts";
+import { backupReadiness } from "#core/commands/backups/due-backups.ts";
+import { confirmDead, confirmUnknownHostDead, updateNode } from "#core/commands/nodes/nodes.ts";
+import { removeService } from "#core/commands/services/services.ts";
+import { planVolumeReplicas } from "#core/commands/volumes/volume-replicas.ts";
+import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { applyChanges, copyState, type MutableState } from "#core/model/world.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";
-import { LAST_BACKUP_FILE } from "#workers/agent/volumes/base/last-backup.ts";
-import { simHasher } from "#test/sim/fakes/trust.ts";
-import { HistoryCluster } from "./history-cluster.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
+import { simHasher } from "#test/sim/fakes/trust.ts";
+import { LAST_BACKUP_FILE } from "#workers/agent/volumes/base/last-backup.ts";
+import { HistoryCluster } from "./history-cluster.ts";
 import { COPY, problemsOf, promote, RENEWAL_TURN_MS, started } from "./history-steps.ts";
 
 test.each([undefined, COPY])(

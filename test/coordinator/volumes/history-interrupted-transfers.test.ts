@@ -1,17 +1,17 @@
 // Tests moves and first syncs of a volume that lose their source. The data that has already arrived must be kept.
 
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
+import { backupReadiness } from "#core/commands/backups/due-backups.ts";
+import { restoreVolume } from "#core/commands/backups/volume-backups.ts";
 import { beginCutover } from "#core/commands/volumes/transfer-stages.ts";
 import { importVolume, moveVolume } from "#core/commands/volumes/volume-transfers.ts";
-import { restoreVolume } from "#core/commands/backups/volume-backups.ts";
-import { backupReadiness } from "#core/commands/backups/due-backups.ts";
 import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
-import { ownedStagingNames } from "#core/facts/volumes/staging-volumes.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { asId } from "#core/base/ids.ts";
+import { ownedStagingNames } from "#core/facts/volumes/staging-volumes.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
-import { HistoryCluster } from "./history-cluster.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
+import { HistoryCluster } from "./history-cluster.ts";
 import { COPY, promote, RENEWAL_TURN_MS, started } from "./history-steps.ts";
 
 /** Starts a move to n2, and loses n1 when the write "b" has arrived in the staging volume. */

@@ -2,20 +2,20 @@
 // goes back to an earlier state.
 
 import { expect, test } from "vitest";
+import { asId, idSourceFrom } from "#core/base/ids.ts";
 import { ChangeSet } from "#core/commands/base/change-set.ts";
-import { scaleService } from "#core/commands/services/services.ts";
 import { confirmDead } from "#core/commands/nodes/nodes.ts";
+import { scaleService } from "#core/commands/services/services.ts";
 import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData, removeStaleData } from "#core/commands/volumes/volumes.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { asId, idSourceFrom } from "#core/base/ids.ts";
 import { applyChanges, copyState } from "#core/model/world.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";
-import { pendingRoleAssignments } from "#core/volumes/pending-roles.ts";
 import { reconcileVolumePin } from "#core/volume-history/reconcile-pin.ts";
-import { HistoryCluster } from "./history-cluster.ts";
+import { pendingRoleAssignments } from "#core/volumes/pending-roles.ts";
 import { allLists, pinFrom } from "#test/fakes/pins.ts";
+import { HistoryCluster } from "./history-cluster.ts";
 import { COPY, emptyAndRefuseBackup, problemsOf, promote, RENEWAL_TURN_MS, started } from "./history-steps.ts";
 
 test("the advice for a deleted volume does not suggest promoting a volume replica that is on a removed node", async () => {

@@ -2,13 +2,13 @@
 // gets.
 
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import { removeService, scaleService } from "#core/commands/services/services.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { abandonVolumeData, removeVolume } from "#core/commands/volumes/volumes.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { asId } from "#core/base/ids.ts";
-import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { RENEWAL_TURN_MS, started } from "./history-steps.ts";
 
 test("a service waits for the node with its kept data, and is marked once it starts empty, also after another removal", async () => {

@@ -1,11 +1,11 @@
 // Tests when a volume's second copy is renewed, kept or promoted. No write may disappear from all disks.
 
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import { confirmDead } from "#core/commands/nodes/nodes.ts";
 import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
 import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData, removeStaleData } from "#core/commands/volumes/volumes.ts";
-import { asId } from "#core/base/ids.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";
 import { commandContext } from "#test/fakes/command-context.ts";

@@ -1,9 +1,9 @@
 // Defines the steps that the tests of a volume's history share. They act on the cluster of history-cluster.ts.
 
-import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
-import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { emptyVolumeErrorMessage } from "#core/backups/volume-backups.ts";
 import { asId } from "#core/base/ids.ts";
+import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
+import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
 import type { Volume } from "#core/model/records.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";

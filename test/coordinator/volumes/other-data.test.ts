@@ -1,18 +1,18 @@
 // Tests that davit names a host's own Docker volume that has the name of one of the cluster's, and leaves it alone.
 
 import { expect, test } from "vitest";
-import { addNode } from "#core/commands/nodes/add-node.ts";
+import { withExistingData } from "#api/handlers/volumes/existing-data.ts";
+import { asId } from "#core/base/ids.ts";
 import { restoreVolume } from "#core/commands/backups/volume-backups.ts";
+import { addNode } from "#core/commands/nodes/add-node.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
-import { asId } from "#core/base/ids.ts";
 import type { Volume } from "#core/model/records.ts";
 import { Shop } from "#test/core/commands/shop-with-data.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { HistoryCluster } from "./history-cluster.ts";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { withExistingData } from "#api/handlers/volumes/existing-data.ts";
 
 /** Long enough for every node to list its volumes again. */
 const REFRESH_TURN_MS = 20_000;

@@ -1,9 +1,9 @@
 // Tests that the removal of a node does not let a restored coordinator start a task from superseded data.
 
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import { hasUnreportedVolumes } from "#core/commands/nodes/add-node.ts";
 import { confirmDead, confirmUnknownHostDead } from "#core/commands/nodes/nodes.ts";
-import { asId } from "#core/base/ids.ts";
 import { HistoryCluster } from "./history-cluster.ts";
 
 /** Only n2 knows that its data has superseded that of n1. `silentNode` has not answered since the restore. */

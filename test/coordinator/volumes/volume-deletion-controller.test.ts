@@ -4,18 +4,18 @@
 import { expect, test } from "vitest";
 import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
 import { VolumeDeletionController } from "#coordinator/volumes/volume-deletion-controller.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { nextLineage } from "#core/model/volumes/data-history.ts";
-import { DavitError } from "#core/base/errors.ts";
-import { asId } from "#core/base/ids.ts";
 import type { StoredVolume } from "#core/protocol/volume-store-calls.ts";
 import { deleteVolume } from "#ssh/host-data/host-volumes.ts";
 import { Shop } from "#test/core/commands/shop-with-data.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock, settle } from "#test/fakes/fake-clock.ts";
-import { WorldModel } from "#test/fakes/world-model.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 const MINUTE_MS = 60_000;
 const UNCHANGED = { files: 30, olderFiles: 30, isChanged: false };

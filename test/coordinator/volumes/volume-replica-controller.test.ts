@@ -5,22 +5,22 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { VolumeReplicaClient } from "#coordinator/volumes/clients/replica-calls.ts";
 import { VolumeReplicaController } from "#coordinator/volumes/volume-replica-controller.ts";
+import { DavitError, DiskFullError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { promoteVolumeReplica, shouldAutoPromote } from "#core/commands/volumes/promote-volume-replica.ts";
 import { beginCutover, completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { removeStaleData } from "#core/commands/volumes/volumes.ts";
-import { DavitError, DiskFullError } from "#core/base/errors.ts";
-import { asId } from "#core/base/ids.ts";
 import type { UserToken } from "#core/model/records.ts";
 import type { VolumeSpec } from "#core/model/services/service-spec.ts";
 import type { VolumeReplica } from "#core/model/volumes/volume-replica.ts";
 import type { State, World } from "#core/model/world.ts";
 import { Shop } from "#test/core/commands/shop-with-data.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { agreeableStore } from "#test/fakes/volume-store-client.ts";
-import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 /**
  * The outcome of the next call to a node: it succeeds, it fails, or the coordinator dies before it receives the result.

@@ -5,14 +5,14 @@ import { expect, test } from "vitest";
 import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
 import { VolumeTransferController } from "#coordinator/volumes/volume-transfer-controller.ts";
 import { dataOriginOf, hasSameOriginAsLastBackup } from "#core/backups/kept-backups.ts";
-import { importVolume, moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { importVolume, moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import type { State, World } from "#core/model/world.ts";
+import { Shop } from "#test/core/commands/shop-with-data.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
-import { agreeableStore } from "#test/fakes/volume-store-client.ts";
-import { Shop } from "#test/core/commands/shop-with-data.ts";
 import { listsOf } from "#test/fakes/pins.ts";
+import { agreeableStore } from "#test/fakes/volume-store-client.ts";
 
 /**
  * The outcome of the next call to a node: it succeeds, it fails, or the coordinator dies before it receives the result.

@@ -2,9 +2,9 @@
 // if the agent has lost its state.
 
 import { expect, test } from "vitest";
+import { mergeStatus } from "#core/assignments/merge-status.ts";
 import { asId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
-import { mergeStatus } from "#core/assignments/merge-status.ts";
 
 function status(changes: Partial<TaskStatus>): TaskStatus {
   return { id: asId("t"), state: "running", stateAtMs: 1, attempt: 1, reason: "", exhausted: false, ...changes };

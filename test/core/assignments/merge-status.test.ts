@@ -1,9 +1,9 @@
 // Tests which of two status reports about a task wins, even if reports arrive late or repeatedly.
 
 import { describe, expect, test } from "vitest";
+import { mergeStatus } from "#core/assignments/merge-status.ts";
 import { asId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
-import { mergeStatus } from "#core/assignments/merge-status.ts";
 
 const base: TaskStatus = {
   id: asId("t"),

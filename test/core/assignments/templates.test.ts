@@ -2,9 +2,9 @@
 
 import { describe, expect, test } from "vitest";
 import { taskAssignment } from "#core/assignments/assignments.ts";
+import { fillTemplate } from "#core/assignments/templates.ts";
 import { asId } from "#core/base/ids.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
-import { fillTemplate } from "#core/assignments/templates.ts";
 
 const VALUES = {
   serviceId: "s",

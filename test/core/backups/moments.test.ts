@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import { planMoment, settleMoment } from "#core/backups/moments.ts";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { asId } from "#core/base/ids.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import type { BackupSpec } from "#core/model/services/service-spec.ts";
 import type { BackupRun, FutilePauses } from "#core/model/volumes/volume-backup.ts";
 import { volumeByName } from "#core/model/world.ts";

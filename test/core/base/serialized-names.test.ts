@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
-import type { RecordKind } from "#core/model/records.ts";
 import { createNameTranslator } from "#core/base/serialized-names.ts";
+import type { RecordKind } from "#core/model/records.ts";
 import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
 import type { Frame } from "#core/protocol/frames.ts";
 import { STATE_REPORT_NAMES } from "#core/protocol/wire-names.ts";

@@ -3,21 +3,21 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { type Command, withAudit } from "#core/commands/base/command.ts";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { removeNode, updateNode } from "#core/commands/nodes/nodes.ts";
-import { parseRegistryHost } from "#core/commands/access/registries.ts";
-import { findByNameOrId, resolveTask } from "#core/commands/base/resolve.ts";
-import { restartService, rollbackService, scaleService, updateService } from "#core/commands/services/services.ts";
-import { createToken, revokeToken } from "#core/commands/access/tokens.ts";
-import { removeVolume } from "#core/commands/volumes/volumes.ts";
 import { deepEqual } from "#core/base/canonical.ts";
 import { asId } from "#core/base/ids.ts";
+import { parseRegistryHost } from "#core/commands/access/registries.ts";
+import { createToken, revokeToken } from "#core/commands/access/tokens.ts";
+import { type Command, withAudit } from "#core/commands/base/command.ts";
+import { findByNameOrId, resolveTask } from "#core/commands/base/resolve.ts";
+import { removeNode, updateNode } from "#core/commands/nodes/nodes.ts";
+import { restartService, rollbackService, scaleService, updateService } from "#core/commands/services/services.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { removeVolume } from "#core/commands/volumes/volumes.ts";
 import { applyChanges, type MutableState } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { initialState, WorldModel } from "#test/fakes/world-model.ts";
-import { pinFrom } from "#test/fakes/pins.ts";
 
 function run<Result>(state: MutableState, command: Command<Result>, nowMs = 1_000) {
   const outcome = command(state, commandContext(nowMs));

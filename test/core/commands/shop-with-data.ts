@@ -2,18 +2,18 @@
 // happens to the data.
 
 import { expect } from "vitest";
-import type { Command } from "#core/commands/base/command.ts";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { removeNode } from "#core/commands/nodes/nodes.ts";
-import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
 import { asId, type NodeId } from "#core/base/ids.ts";
+import type { Command } from "#core/commands/base/command.ts";
+import { removeNode } from "#core/commands/nodes/nodes.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { recordUsedCopies } from "#core/volumes/used-copies.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
+import { allLists, pinFrom, type PinLists } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { WorldModel } from "#test/fakes/world-model.ts";
-import { allLists, pinFrom, type PinLists } from "#test/fakes/pins.ts";
 
 const REMOVED = { isHostCleaned: false, deletedVolumeNames: new Set<string>() };
 

@@ -2,8 +2,8 @@
 // can never be met.
 
 import { describe, expect, test } from "vitest";
-import type { Dependency, ServiceMode, TaskTemplate } from "#core/model/services/service-spec.ts";
 import { progressView } from "#api/views/services/progress.ts";
+import type { Dependency, ServiceMode, TaskTemplate } from "#core/model/services/service-spec.ts";
 import { templateFor } from "#test/fakes/sites.ts";
 import { template, UNTIL_DONE, WorldModel } from "#test/fakes/world-model.ts";
 import { nodeId, nodes, waitReasons } from "../place/placing.ts";

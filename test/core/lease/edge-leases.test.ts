@@ -2,9 +2,9 @@
 // of the lease takes effect.
 
 import { describe, expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import { withLease } from "#core/facts/nodes/sites.ts";
 import { heartbeatReceived, type LeaseHolder, startLeases, steadyContactMsOf, tickLeases } from "#core/lease/leases.ts";
-import { asId } from "#core/base/ids.ts";
 import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { EdgeSettings } from "#core/model/records.ts";
 import type { Presence } from "#core/model/world.ts";

@@ -1,6 +1,7 @@
 // Tests node leases on the coordinator: when a node is ready, silent or lost, and when failover is suspended.
 
 import { describe, expect, test } from "vitest";
+import { asId, type NodeId } from "#core/base/ids.ts";
 import {
   heartbeatReceived,
   recordDisconnect,
@@ -10,7 +11,6 @@ import {
   startLeases,
   tickLeases,
 } from "#core/lease/leases.ts";
-import { asId, type NodeId } from "#core/base/ids.ts";
 import { HEARTBEAT_INTERVAL_MS, LEASE_MS } from "#core/model/nodes/lease.ts";
 import type { Presence } from "#core/model/world.ts";
 

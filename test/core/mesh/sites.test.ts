@@ -1,8 +1,8 @@
 // Tests what the coordinator decides about the mesh between sites: the relay, and who is at fault for a broken link.
 
 import { expect, test } from "vitest";
-import { findMeshFaults } from "#core/mesh/mesh-faults.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { findMeshFaults } from "#core/mesh/mesh-faults.ts";
 import type { NodeStatus } from "#core/model/records.ts";
 import { buildMeshSection } from "#core/routes/cluster-routes.ts";
 import { WorldModel } from "#test/fakes/world-model.ts";

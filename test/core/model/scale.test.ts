@@ -2,9 +2,9 @@
 // not lost are connected. A connection or a user's scale command wakes it.
 
 import { describe, expect, test } from "vitest";
+import { asId, type ServiceId } from "#core/base/ids.ts";
 import { scaleDownIdle, canScaleDown, planIdleScaleDown, wakeServices } from "#core/commands/services/idle-scaling.ts";
 import { scaleService } from "#core/commands/services/services.ts";
-import { asId, type ServiceId } from "#core/base/ids.ts";
 import type { Service } from "#core/model/records.ts";
 import { desiredReplicas } from "#core/model/scale.ts";
 import { applyChanges, emptyState, type MutableState, type World } from "#core/model/world.ts";

@@ -4,11 +4,11 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
+import type { Task } from "#core/model/records.ts";
 import { versionKey } from "#core/model/world.ts";
 import { ClusterUsage } from "#core/place/cluster-usage.ts";
 import { explainPlacement, place } from "#core/place/place.ts";
 import { placementRequest } from "#core/place/placement-request.ts";
-import type { Task } from "#core/model/records.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const move = fc.record({

@@ -2,7 +2,6 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { CONSTRAINT_OPERATORS } from "#core/model/services/service-spec.ts";
 import {
   describeUnmetConstraint,
   matcherOf,
@@ -10,6 +9,7 @@ import {
   parseConstraint,
   renderConstraint,
 } from "#core/facts/nodes/constraint.ts";
+import { CONSTRAINT_OPERATORS } from "#core/model/services/service-spec.ts";
 import { WorldModel } from "#test/fakes/world-model.ts";
 
 function isMet(text: string, labels: Record<string, string> = {}): boolean {

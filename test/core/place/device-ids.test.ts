@@ -2,9 +2,9 @@
 // same one. Each test ends by checking that planning again changes nothing.
 
 import { afterEach, describe, expect, test } from "vitest";
+import { taskAssignment } from "#core/assignments/assignments.ts";
 import { asId, type NodeId } from "#core/base/ids.ts";
 import type { Node, Task } from "#core/model/records.ts";
-import { taskAssignment } from "#core/assignments/assignments.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 let world: WorldModel;

@@ -7,8 +7,8 @@ import { ClusterUsage } from "#core/place/cluster-usage.ts";
 import { templateKeyOf } from "#core/place/node-usage.ts";
 import { explainPlacement, place, type Placement } from "#core/place/place.ts";
 import type { PlacementRequest } from "#core/place/placement-request.ts";
-import { template, WorldModel } from "#test/fakes/world-model.ts";
 import { listsOf } from "#test/fakes/pins.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const WEB = asId<"service">("web");
 

@@ -3,9 +3,9 @@
 
 import { afterEach, describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
+import { safeReplacementDelayMs } from "#core/facts/services/tasks.ts";
 import type { Task } from "#core/model/records.ts";
 import { versionKey } from "#core/model/world.ts";
-import { safeReplacementDelayMs } from "#core/facts/services/tasks.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const one = { kind: "replicated", replicas: 1 } as const;

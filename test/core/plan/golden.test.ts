@@ -2,8 +2,8 @@
 // changed: review it, then run `npx bun --bun run vitest run -u test/core/plan/golden.test.ts`.
 
 import { expect, test } from "vitest";
-import { rebalance } from "#core/commands/services/rebalance.ts";
 import { asId } from "#core/base/ids.ts";
+import { rebalance } from "#core/commands/services/rebalance.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";

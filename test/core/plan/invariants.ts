@@ -2,18 +2,19 @@
 // each step.
 
 import { expect } from "vitest";
-import { isLost } from "#core/facts/nodes/nodes.ts";
-import { findConflictingBinding } from "#core/facts/network/ports.ts";
-import { hasFailed, hasTerminated, isHealthy, isOnLostNode, hasReleasedResources } from "#core/facts/services/tasks.ts";
 import type { NodeId, TaskId } from "#core/base/ids.ts";
+import { findConflictingBinding } from "#core/facts/network/ports.ts";
+import { meetsConstraint } from "#core/facts/nodes/constraint.ts";
+import { isLost } from "#core/facts/nodes/nodes.ts";
+import { hasFailed, hasTerminated, isHealthy, isOnLostNode, hasReleasedResources } from "#core/facts/services/tasks.ts";
 import type { Service, Task } from "#core/model/records.ts";
 import { isNodeLocalVolume, type ServiceSpec } from "#core/model/services/service-spec.ts";
 import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
 import { versionKey } from "#core/model/world.ts";
-import { meetsConstraint } from "#core/facts/nodes/constraint.ts";
+import { describeStep } from "#core/plan/describe-step.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "#core/plan/tasks/plan-builder.ts";
 import type { Step } from "#core/plan/tasks/step.ts";
-import { describeStep } from "#core/plan/describe-step.ts";
+import { listsOf } from "#test/fakes/pins.ts";
 import {
   areAllOldTasksBroken,
   awaitsStartOrder,
@@ -21,7 +22,6 @@ import {
   reservedCpus,
 } from "#test/fakes/preparation.ts";
 import type { WorldModel } from "#test/fakes/world-model.ts";
-import { listsOf } from "#test/fakes/pins.ts";
 
 /** Fails with a message unless the condition holds. The message is only built on failure. */
 export function assertThat(holds: boolean, sentence: () => string): void {

@@ -2,8 +2,8 @@
 // may shut down.
 
 import { describe, expect, test } from "vitest";
-import { shutdownTasksOf } from "#core/plan/tasks/moves.ts";
 import { isHealthy } from "#core/facts/services/tasks.ts";
+import { shutdownTasksOf } from "#core/plan/tasks/moves.ts";
 import { template, type WorldModel } from "#test/fakes/world-model.ts";
 import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated } from "../place/placing.ts";
 

@@ -3,11 +3,11 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { progressView } from "#api/views/services/progress.ts";
 import type { RebalanceView } from "#contract/services/tasks.ts";
 import { rebalance } from "#core/commands/services/rebalance.ts";
-import { progressView } from "#api/views/services/progress.ts";
-import { applyChanges } from "#core/model/world.ts";
 import { isHealthy } from "#core/facts/services/tasks.ts";
+import { applyChanges } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { template, UNTIL_DONE, type WorldModel } from "#test/fakes/world-model.ts";
 import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated } from "../place/placing.ts";

@@ -3,13 +3,13 @@
 
 import { describe, expect, test } from "vitest";
 import { progressView } from "#api/views/services/progress.ts";
-import { taskAssignment } from "#core/assignments/assignments.ts";
 import type { ProgressView } from "#contract/cluster/system.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import { asId, type NodeId } from "#core/base/ids.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { shouldAutoPromote } from "#core/commands/volumes/promote-volume-replica.ts";
 import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
-import { asId, type NodeId } from "#core/base/ids.ts";
 import { LEASE_MS } from "#core/model/nodes/lease.ts";
 import type { NodeStatus, Task } from "#core/model/records.ts";
 import type { ContainerSpec, ServiceSpec, TaskTemplate } from "#core/model/services/service-spec.ts";

@@ -4,9 +4,9 @@
 import fc from "fast-check";
 import { expect } from "vitest";
 import { asId, type NodeId } from "#core/base/ids.ts";
+import { rebalance } from "#core/commands/services/rebalance.ts";
 import type { PlacementSpec, ServiceMode, TaskTemplate } from "#core/model/services/service-spec.ts";
 import type { UpdatePolicy, UpdateStrategy } from "#core/model/services/update-policy.ts";
-import { rebalance } from "#core/commands/services/rebalance.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";

@@ -10,8 +10,8 @@ import type { Service, Task } from "#core/model/records.ts";
 import type { Rollout } from "#core/model/services/rollout.ts";
 import type { UpdateStrategy } from "#core/model/services/update-policy.ts";
 import { versionKey } from "#core/model/world.ts";
-import type { Step } from "#core/plan/tasks/step.ts";
 import { describeStep } from "#core/plan/describe-step.ts";
+import type { Step } from "#core/plan/tasks/step.ts";
 import type { WorldModel } from "#test/fakes/world-model.ts";
 
 export class TrialInvariants {

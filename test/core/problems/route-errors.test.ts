@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import { currentVersion } from "#core/facts/services/current-version.ts";
-import type { Service } from "#core/model/records.ts";
 import type { UsageReading } from "#core/model/nodes/usage-counters.ts";
+import type { Service } from "#core/model/records.ts";
 import { routeErrorProblems } from "#core/problems/route-errors.ts";
 import { type ErrorsByRoute, trackRouteErrors } from "#core/usage/route-errors.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";

@@ -1,9 +1,9 @@
 // Tests that a truncated or damaged tar archive is detected, regardless of how it is split into chunks.
 
-import fc from "fast-check";
 import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import fc from "fast-check";
 import { expect, test } from "vitest";
 import { type ArchiveContents, validateTarStream } from "#core/protocol/tar-validation.ts";
 import { tarOf } from "#test/tar-archive.ts";

@@ -3,21 +3,21 @@
 
 import { describe, expect, test } from "vitest";
 import { mergeStatus } from "#core/assignments/merge-status.ts";
-import { addNode } from "#core/commands/nodes/add-node.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Command } from "#core/commands/base/command.ts";
+import { addNode } from "#core/commands/nodes/add-node.ts";
 import { updateNode } from "#core/commands/nodes/nodes.ts";
 import { removeService } from "#core/commands/services/services.ts";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { previewExpiries, removeExpiredPreview, withLifetime } from "#core/commands/stacks/previews.ts";
-import { asId } from "#core/base/ids.ts";
 import { applyChanges, copyState, type State } from "#core/model/world.ts";
 import { adoptRunningTasks } from "#core/restore/adopt.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
+import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { template, type WorldModel } from "#test/fakes/world-model.ts";
 import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
 import { clusterOf, reportsOf, restored, runningIds, startedWith } from "./restored-world.ts";
-import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 
 /** Set RESTORE_SEEDS=60 for a more thorough run. */
 const SEEDS = Number(process.env["RESTORE_SEEDS"] ?? 5);

@@ -2,13 +2,13 @@
 
 import { describe, expect, test } from "vitest";
 import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";
-import { createNetwork } from "#core/commands/network/networks.ts";
 import { putSecret } from "#core/commands/access/secrets.ts";
+import { createNetwork } from "#core/commands/network/networks.ts";
 import { rollbackService } from "#core/commands/services/services.ts";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { confine } from "#core/confinement/confine.ts";
-import { StackScope } from "#core/grants/stack-scope.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { StackScope } from "#core/grants/stack-scope.ts";
 import type { RoutesSection } from "#core/model/network/routes.ts";
 import type { NetworkSpec, PortSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, copyState } from "#core/model/world.ts";

@@ -9,10 +9,10 @@ import { applyChanges, copyState } from "#core/model/world.ts";
 import { blockVolumesUntilReported } from "#core/restore/block-volumes.ts";
 import { reconcileInventories } from "#core/volume-history/reconcile-inventories.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
+import { listsOf } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf, volumeOf, withPerReplicaVolumes } from "#test/fakes/stacks.ts";
 import type { WorldModel } from "#test/fakes/world-model.ts";
 import { apply, clusterOf as modelOf, lacking, restore } from "./restored-world.ts";
-import { listsOf } from "#test/fakes/pins.ts";
 
 function withStack(service: ServiceSpec, isConfined = true): WorldModel {
   const world = modelOf(2);

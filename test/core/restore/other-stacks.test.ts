@@ -5,15 +5,15 @@ import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";
 import { dismissRestoreWarnings } from "#core/commands/cluster/restore.ts";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { confine } from "#core/confinement/confine.ts";
-import { specOf } from "#core/facts/services/current-version.ts";
 import { itemsMissingAfterRestore } from "#core/facts/cluster/missing-items.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { specOf } from "#core/facts/services/current-version.ts";
 import type { NetworkSpec, ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, copyState } from "#core/model/world.ts";
-import { Zone } from "#workers/agent/network/dns/zone.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { networkOf, serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import type { WorldModel } from "#test/fakes/world-model.ts";
+import { Zone } from "#workers/agent/network/dns/zone.ts";
 import { apply, clusterOf as modelOf, publishing, restore, runningIds } from "./restored-world.ts";
 
 function withConfinedShop() {

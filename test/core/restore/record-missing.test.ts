@@ -1,16 +1,16 @@
 // Tests what a restored coordinator reports as missing, and that no deployment brings back an older image or secret.
 
 import { describe, expect, test } from "vitest";
-import type { IncomingSecret } from "#core/commands/checks/check-secrets.ts";
-import { addImage, imageReferencesToKeep, removeImage } from "#core/commands/images/images.ts";
-import { dismissRestoreWarnings, recordReplacedCoordinator } from "#core/commands/cluster/restore.ts";
 import { putSecret } from "#core/commands/access/secrets.ts";
+import type { IncomingSecret } from "#core/commands/checks/check-secrets.ts";
+import { dismissRestoreWarnings, recordReplacedCoordinator } from "#core/commands/cluster/restore.ts";
+import { addImage, imageReferencesToKeep, removeImage } from "#core/commands/images/images.ts";
 import { removeService, rollbackService, updateService } from "#core/commands/services/services.ts";
 import { deployPartOfStack, deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { confine } from "#core/confinement/confine.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { missingImageGrants } from "#core/grants/missing-grants.ts";
 import { StackScope } from "#core/grants/stack-scope.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, copyState, type State } from "#core/model/world.ts";
 import { networkOf, serviceOf, stackOf } from "#test/fakes/stacks.ts";

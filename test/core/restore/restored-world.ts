@@ -1,22 +1,22 @@
 // Builds the reports of a modelled cluster's nodes, and a second cluster whose coordinator starts from a backup.
 
 import { taskAssignment } from "#core/assignments/assignments.ts";
+import { asId, type NodeId } from "#core/base/ids.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { imageReferencesToKeep } from "#core/commands/images/images.ts";
 import { clusterOf as clusterRecordOf } from "#core/facts/nodes/nodes.ts";
-import { asId, type NodeId } from "#core/base/ids.ts";
-import { pushOf } from "#core/model/services/image.ts";
-import type { NodeStateReport } from "#core/model/node-state-report.ts";
 import type { RoutesSection } from "#core/model/network/routes.ts";
+import type { NodeStateReport } from "#core/model/node-state-report.ts";
+import { pushOf } from "#core/model/services/image.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "#core/model/world.ts";
 import { restoreProblems } from "#core/problems/restore.ts";
 import { adoptRunningTasks, type Adoption } from "#core/restore/adopt.ts";
 import { blockVolumesUntilReported } from "#core/restore/block-volumes.ts";
 import { recordUnadoptedItems } from "#core/restore/record-missing.ts";
-import { buildMissingServiceSections } from "#core/routes/missing-service-routes.ts";
 import { buildMeshSection, buildNetworkSection } from "#core/routes/cluster-routes.ts";
 import { buildDashboardSection, buildIngressSection } from "#core/routes/ingress-routes.ts";
+import { buildMissingServiceSections } from "#core/routes/missing-service-routes.ts";
 import { buildServiceSection } from "#core/routes/service-routes.ts";
 import { sharesOfSite } from "#core/routes/site-routes.ts";
 import { commandContext } from "#test/fakes/command-context.ts";

@@ -3,8 +3,8 @@
 
 import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
-import type { Task } from "#core/model/records.ts";
 import type { ServiceRoutes } from "#core/model/network/routes.ts";
+import type { Task } from "#core/model/records.ts";
 import { buildServiceSection } from "#core/routes/service-routes.ts";
 import { JOB, template, WorldModel } from "#test/fakes/world-model.ts";
 

@@ -2,8 +2,8 @@
 // backups, and graph points.
 
 import { expect, test } from "vitest";
-import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { WatchState } from "#contract/cluster/watch.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { lastOperationResult } from "#dashboard/model/backups.ts";
 import { applyWatchState } from "#dashboard/model/cluster.ts";
 import { routeUrl } from "#dashboard/model/routes.ts";

@@ -7,8 +7,8 @@ import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { quoteArgv } from "#ssh/base/quote.ts";
 import { type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
 import { condaProgram } from "../harness/conda-programs.ts";
-import { testLab } from "../harness/lab.ts";
 import { pushPostgres } from "../harness/images/postgres-image.ts";
+import { testLab } from "../harness/lab.ts";
 import { LabStack } from "../harness/stack.ts";
 
 const lab = testLab();

@@ -7,10 +7,10 @@ import type { SnapshotView } from "#contract/volumes/backups.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { quoteArgv } from "#ssh/base/quote.ts";
 import { BINARY, type Cluster, joinNodes, startCluster, waitUntil } from "../harness/cluster.ts";
+import { pushProgram } from "../harness/images/talker-image.ts";
 import { testLab } from "../harness/lab.ts";
 import { runOrThrow } from "../harness/run-command.ts";
 import { LabStack, type ServiceText } from "../harness/stack.ts";
-import { pushProgram } from "../harness/images/talker-image.ts";
 
 const lab = testLab();
 const VOLUMES = "/var/lib/docker/volumes";

@@ -1,10 +1,10 @@
 // Finds out whether the cluster of a chaos run has healed, from its API, its engines and its services, and which host
 // has which role.
 
-import type { NodeView } from "#contract/nodes/nodes.ts";
-import type { ServiceView } from "#contract/services/services.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
 import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { findHolders, floatingAddress } from "../address/floating-address.ts";
 import { MEMBERS, type PairCluster } from "../harness/pair-cluster.ts";

@@ -4,9 +4,9 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { NodeView } from "#contract/nodes/nodes.ts";
-import type { StatusView } from "#contract/monitoring/status.ts";
 import type { RecoveryView } from "#contract/cluster/system.ts";
+import type { StatusView } from "#contract/monitoring/status.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { BINARY, cleanLab, CoordinatorProcess, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";

@@ -4,12 +4,12 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import type { VersionView } from "#contract/cluster/system.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
 import { type Entry, Packer } from "../../../scripts/package/archive.ts";
 import { debianPackage } from "../../../scripts/package/debian.ts";
 import { npmPackage } from "../../../scripts/package/npm.ts";
-import type { NodeView } from "#contract/nodes/nodes.ts";
-import type { VersionView } from "#contract/cluster/system.ts";
-import type { TaskView } from "#contract/services/tasks.ts";
 import { BINARY, cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { buildOldVersion } from "../harness/old-version.ts";

@@ -10,10 +10,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import type { ServiceView } from "#contract/services/services.ts";
+import { LoadClient } from "../harness/clients/load-client.ts";
 import { BINARY, type Cluster, sharedCluster, waitUntil } from "../harness/cluster.ts";
 import { untilFrozen } from "../harness/frozen.ts";
 import { testLab } from "../harness/lab.ts";
-import { LoadClient } from "../harness/clients/load-client.ts";
 import { LabStack } from "../harness/stack.ts";
 
 const ROOT = join(import.meta.dirname, "../../..");

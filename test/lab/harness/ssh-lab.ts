@@ -3,14 +3,14 @@
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join as joinPath } from "node:path";
-import { publicKeyLine } from "#test/ssh/public-key.ts";
-import type { NodeLinks, NodeTarget } from "#ssh/links/node-links.ts";
+import { createKeyPair } from "#ssh/base/key-pair.ts";
+import type { StepProgress } from "#ssh/base/steps.ts";
+import { DialPolicy } from "#ssh/connection/dial-policy.ts";
 import { type CompressedBinary, type CompressibleBinary, compressBinary } from "#ssh/install/binary.ts";
 import { joinHost, type JoinInput, type JoinOutcome } from "#ssh/install/join-host.ts";
-import type { StepProgress } from "#ssh/base/steps.ts";
+import type { NodeLinks, NodeTarget } from "#ssh/links/node-links.ts";
 import type { UserSshLogin } from "#ssh/shell/user-connection.ts";
-import { DialPolicy } from "#ssh/connection/dial-policy.ts";
-import { createKeyPair } from "#ssh/base/key-pair.ts";
+import { publicKeyLine } from "#test/ssh/public-key.ts";
 import { testLab } from "./lab.ts";
 
 export const lab = testLab();

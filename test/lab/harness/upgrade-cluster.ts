@@ -3,8 +3,8 @@
 
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { VersionView } from "#contract/cluster/system.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import { BINARY, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
 import { type CommandOptions, type CommandResult, runCommand } from "./run-command.ts";

@@ -5,9 +5,9 @@
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import type { UsageView } from "#contract/monitoring/usage.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { StackView } from "#contract/services/stacks.ts";
-import type { UsageView } from "#contract/monitoring/usage.ts";
 import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { type Cluster, CoordinatorProcess } from "../harness/cluster.ts";
 import { testPlace } from "../harness/lab.ts";

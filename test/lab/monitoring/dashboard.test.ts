@@ -7,8 +7,8 @@ import type { Browser } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import type { AuditView } from "#contract/cluster/system.ts";
 import { submitDialog, expectText, navigate, startChromium, terminalOf, visit } from "#test/browser/chromium.ts";
-import { BINARY, type Cluster, sharedCluster, waitUntil } from "../harness/cluster.ts";
 import { serialOf } from "../harness/clients/ingress-callers.ts";
+import { BINARY, type Cluster, sharedCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { runOrThrow } from "../harness/run-command.ts";
 

@@ -6,9 +6,9 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import { AGENT_BINARY } from "#ssh/base/paths.ts";
+import { describeEntry, LoadClient } from "../harness/clients/load-client.ts";
 import { BINARY, cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
-import { describeEntry, LoadClient } from "../harness/clients/load-client.ts";
 import { runCommand } from "../harness/run-command.ts";
 import { LabStack } from "../harness/stack.ts";
 

@@ -3,12 +3,12 @@
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { CertificateView } from "#contract/network/ingress.ts";
-import { acmeServerOf, startAcmeServer } from "../harness/servers/acme-server.ts";
 import { type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { runOrThrow } from "../harness/run-command.ts";
-import { LabStack } from "../harness/stack.ts";
+import { acmeServerOf, startAcmeServer } from "../harness/servers/acme-server.ts";
 import { openTxtZone, type TxtZone } from "../harness/servers/txt-zone.ts";
+import { LabStack } from "../harness/stack.ts";
 
 const lab = testLab();
 const { directory, caFile } = acmeServerOf(lab);

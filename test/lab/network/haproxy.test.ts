@@ -6,7 +6,7 @@ import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import type { IngressOptions } from "#core/model/network/ingress.ts";
-import { planIdleClose, planDeregistration, planServers } from "#workers/agent/network/ingress/plan-servers.ts";
+import type { ProxyServer } from "#workers/agent/network/ingress/config/proxy-config.ts";
 import {
   DEFAULT_BACKEND_INPUT,
   LOCAL_PEER,
@@ -15,7 +15,7 @@ import {
   renderServers,
 } from "#workers/agent/network/ingress/config/render-backend.ts";
 import { parseConnections, parseServers } from "#workers/agent/network/ingress/parse-runtime.ts";
-import type { ProxyServer } from "#workers/agent/network/ingress/config/proxy-config.ts";
+import { planIdleClose, planDeregistration, planServers } from "#workers/agent/network/ingress/plan-servers.ts";
 import { cleanLab, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 

@@ -4,11 +4,11 @@
 // published port, and record which container responded.
 
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import type { EventView } from "#contract/cluster/system.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { EndpointsView } from "#contract/services/services.ts";
-import type { EventView } from "#contract/cluster/system.ts";
-import { type Cluster, sharedCluster, waitUntil } from "../harness/cluster.ts";
 import { HostClient } from "../harness/clients/host-client.ts";
+import { type Cluster, sharedCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { LabStack } from "../harness/stack.ts";
 

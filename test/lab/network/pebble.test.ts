@@ -4,8 +4,8 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import type { CertificateView } from "#contract/network/ingress.ts";
 import { type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
-import { gatewayTlsOf, type Pebble, pebbleDirectoryOf, startPebble } from "../harness/servers/pebble.ts";
 import { type CommandResult, runCommand } from "../harness/run-command.ts";
+import { gatewayTlsOf, type Pebble, pebbleDirectoryOf, startPebble } from "../harness/servers/pebble.ts";
 import { LabStack } from "../harness/stack.ts";
 
 const [DIRECT, FULL, STRICT] = ["direct.example.com", "full.example.com", "strict.example.com"] as const;

@@ -4,18 +4,18 @@
 import { once } from "node:events";
 import { connect as connectHttp2, createServer as createHttp2Server } from "node:http2";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import { createServer as createTlsServer } from "node:tls";
 import { constants, gunzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import type { IngressSpec, TrustedProxies } from "#core/model/network/ingress.ts";
+import { route, pemFor } from "#test/agent/network/ingress/controller-fixture.ts";
 import { parseAccessLine } from "#workers/agent/network/ingress/access-log.ts";
 import { BUSY_WRITES_PER_SECOND } from "#workers/agent/network/ingress/config/render-second-pass.ts";
-import { route, pemFor } from "#test/agent/network/ingress/controller-fixture.ts";
+import { overHttp2, overTls } from "../harness/clients/ingress-callers.ts";
 import { cleanLab, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
-import { LocalProxy, PROXY_ADDRESS } from "../harness/servers/local-proxy.ts";
 import { runCommand } from "../harness/run-command.ts";
-import { overHttp2, overTls } from "../harness/clients/ingress-callers.ts";
-import { createServer as createTlsServer } from "node:tls";
+import { LocalProxy, PROXY_ADDRESS } from "../harness/servers/local-proxy.ts";
 
 const PROGRAMS = process.env["LAB_HAPROXY"]?.split(":");
 const BALANCER = "127.0.0.1";

@@ -3,8 +3,8 @@
 
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { PIECE_BYTES } from "#ssh/install/binary-pieces.ts";
 import { AGENT_BINARY } from "#ssh/base/paths.ts";
+import { PIECE_BYTES } from "#ssh/install/binary-pieces.ts";
 import { type Cluster, waitUntil } from "../harness/cluster.ts";
 import { GATEWAYS, invite, nodeView, slowDown, startSites, untilCalled, untilReached } from "../harness/edge-sites.ts";
 import { testLab } from "../harness/lab.ts";

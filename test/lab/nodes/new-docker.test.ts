@@ -10,8 +10,8 @@ import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { BINARY, type Cluster, joinNodes, startCluster, waitUntil } from "../harness/cluster.ts";
 import { diskOf } from "../harness/host-disk.ts";
 import { testLab } from "../harness/lab.ts";
-import { type PrivateRegistry, startPrivateRegistry } from "../harness/servers/private-registry.ts";
 import { runOrThrow } from "../harness/run-command.ts";
+import { type PrivateRegistry, startPrivateRegistry } from "../harness/servers/private-registry.ts";
 import { fetchTaskPage, LabStack } from "../harness/stack.ts";
 
 const lab = testLab();

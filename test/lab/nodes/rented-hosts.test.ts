@@ -3,9 +3,9 @@
 
 import { writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { parseFacts } from "#ssh/preflight/facts.ts";
 import { PREFLIGHT_SCRIPT } from "#ssh/preflight/preflight-script.ts";
-import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { BINARY, type Cluster, joinNodes, startCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { runOrThrow } from "../harness/run-command.ts";

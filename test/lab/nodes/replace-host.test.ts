@@ -3,9 +3,9 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
 import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { onlyCommandIn } from "#test/remedies/commands.ts";
 import { BINARY, waitUntil } from "../harness/cluster.ts";

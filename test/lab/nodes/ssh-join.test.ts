@@ -2,13 +2,13 @@
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import { uninstallFromHost } from "#ssh/install/remove-host.ts";
+import { openNodeAsRoot, updateAgent } from "#ssh/install/update-agent.ts";
 import { hostKeyLine } from "#ssh/keys/host-keys.ts";
 import { NodeLinks, type NodeTarget } from "#ssh/links/node-links.ts";
-import { asId } from "#core/base/ids.ts";
 import { makeKey, startRelay } from "#test/ssh/fake-host.ts";
 import { publicKeyLine } from "#test/ssh/public-key.ts";
-import { openNodeAsRoot, updateAgent } from "#ssh/install/update-agent.ts";
 import {
   agentBinary,
   clusterKey,

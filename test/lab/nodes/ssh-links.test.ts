@@ -3,8 +3,8 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import { TRANSFER_KEEP_ALIVE, connect, CONTROL_KEEP_ALIVE, type KeepAlive } from "#ssh/connection/connection.ts";
-import { SshHostShell } from "#ssh/shell/host-shell.ts";
 import { NodeLinks, type NodeTarget } from "#ssh/links/node-links.ts";
+import { SshHostShell } from "#ssh/shell/host-shell.ts";
 import { clusterKey, dialPolicy, join, lab, newHost, userKey, opensSessionVia } from "../harness/ssh-lab.ts";
 
 /** With a heartbeat every 2 s and a lease of 6 s, one round trip may take this long. */

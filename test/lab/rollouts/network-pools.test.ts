@@ -4,9 +4,9 @@
 
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { describeEntry, type Entry, LoadClient } from "../harness/clients/load-client.ts";
 import { type Cluster, sharedCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
-import { describeEntry, type Entry, LoadClient } from "../harness/clients/load-client.ts";
 import { originImage, pushOrigin } from "../harness/network/origin-image.ts";
 import { LabStack, type ServiceText } from "../harness/stack.ts";
 

@@ -6,14 +6,14 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { IngressRouteView } from "#contract/network/ingress.ts";
 import type { RolloutDetailView } from "#contract/services/rollouts.ts";
-import { type Cluster, sharedCluster, waitUntil } from "../harness/cluster.ts";
 import { type CallResult, GrpcCaller } from "../harness/clients/grpc-caller.ts";
-import { testLab } from "../harness/lab.ts";
 import { describeEntry, type Entry, LoadClient } from "../harness/clients/load-client.ts";
+import { type Cluster, sharedCluster, waitUntil } from "../harness/cluster.ts";
+import { pushTalker } from "../harness/images/talker-image.ts";
+import { testLab } from "../harness/lab.ts";
 import { EntryWatch, watchDeletions } from "../harness/network/entry-watch.ts";
 import { originImage, pushOrigin } from "../harness/network/origin-image.ts";
 import { LabStack } from "../harness/stack.ts";
-import { pushTalker } from "../harness/images/talker-image.ts";
 
 const UPDATES = Number(process.env["UPDATES"] ?? 3);
 const REQUESTS = 5_000;

@@ -2,8 +2,8 @@
 // task is a problem.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { ServiceView } from "#contract/services/services.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import { type Cluster, sharedCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { LabStack, type ServiceText } from "../harness/stack.ts";

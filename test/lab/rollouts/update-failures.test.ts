@@ -3,13 +3,13 @@
 import { once } from "node:events";
 import { connect } from "node:tls";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
-import { testLab } from "../harness/lab.ts";
-import { runCommand } from "../harness/run-command.ts";
-import { pushTalker } from "../harness/images/talker-image.ts";
-import { pushNotes, Site } from "../harness/updates/site.ts";
-import { buildOldVersion } from "../harness/old-version.ts";
 import { AGENT_BINARY } from "#ssh/base/paths.ts";
+import { type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
+import { pushTalker } from "../harness/images/talker-image.ts";
+import { testLab } from "../harness/lab.ts";
+import { buildOldVersion } from "../harness/old-version.ts";
+import { runCommand } from "../harness/run-command.ts";
+import { pushNotes, Site } from "../harness/updates/site.ts";
 
 const NEVER_LISTENS = { environment: { START_MS: "3600000" } };
 const ON_N1 = { deploy: { placement: { constraints: ["node.hostname == n1"] } } };

@@ -3,9 +3,9 @@
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { ServiceView } from "#contract/services/services.ts";
+import { describeEntry, LoadClient } from "../harness/clients/load-client.ts";
 import { type Cluster, sharedCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
-import { describeEntry, LoadClient } from "../harness/clients/load-client.ts";
 import { fetchPage, LabStack, type ServiceText } from "../harness/stack.ts";
 
 const PORT = 8_300;

@@ -8,10 +8,10 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { KEYS } from "#compose/keys/table.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { type Cluster, sharedCluster, waitUntil } from "../harness/cluster.ts";
-import { ASSERTIONS, SEPARATELY_TESTED_KEYS, UNTESTED_KEYS } from "./runtime/assertions.ts";
 import { testLab } from "../harness/lab.ts";
 import type { CommandResult } from "../harness/run-command.ts";
 import { fetchPage, LabStack } from "../harness/stack.ts";
+import { ASSERTIONS, SEPARATELY_TESTED_KEYS, UNTESTED_KEYS } from "./runtime/assertions.ts";
 
 const lab = testLab();
 const FIXTURE = join(import.meta.dirname, "runtime");

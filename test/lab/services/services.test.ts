@@ -2,9 +2,9 @@
 // verify the results with Docker.
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import type { EventView } from "#contract/cluster/system.ts";
 import type { ServiceDetailView } from "#contract/services/services.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
-import type { EventView } from "#contract/cluster/system.ts";
 import { type Cluster, sharedCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { fetchPage, fetchTaskPage, LabStack } from "../harness/stack.ts";

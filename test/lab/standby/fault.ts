@@ -2,8 +2,8 @@
 // acknowledged change is lost, and no container restarts on a host that was not hit.
 
 import { expect } from "vitest";
-import type { PairCluster, Roles } from "../harness/pair-cluster.ts";
 import { containerIds, type LoadResult, PairLoad } from "../harness/clients/pair-load.ts";
+import type { PairCluster, Roles } from "../harness/pair-cluster.ts";
 import { LabStack } from "../harness/stack.ts";
 
 export const WEB_REPLICAS = 3;

@@ -4,9 +4,9 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { TokenCreated } from "#contract/access/access.ts";
 import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
+import { containerIds, PairLoad } from "../harness/clients/pair-load.ts";
 import { testLab } from "../harness/lab.ts";
 import { type PairCluster, startPairCluster } from "../harness/pair-cluster.ts";
-import { containerIds, PairLoad } from "../harness/clients/pair-load.ts";
 import { fetchTaskPage, LabStack } from "../harness/stack.ts";
 
 const lab = testLab();

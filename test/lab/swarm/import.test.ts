@@ -6,8 +6,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
-import { testLab } from "../harness/lab.ts";
 import { pushPostgres } from "../harness/images/postgres-image.ts";
+import { testLab } from "../harness/lab.ts";
 import { runBlock } from "../tutorial/reader-shell.ts";
 import { readSteps } from "../tutorial/steps.ts";
 

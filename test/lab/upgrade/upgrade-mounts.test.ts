@@ -3,10 +3,10 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
+import type { TaskView } from "#contract/services/tasks.ts";
 import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
 import { buildOldVersion } from "../harness/old-version.ts";
 import { containers, davit, lab, must, NODES, startOld, takeDown } from "../harness/upgrade-cluster.ts";
-import type { TaskView } from "#contract/services/tasks.ts";
 
 afterAll(takeDown);
 

@@ -3,10 +3,10 @@
 
 import { afterAll, expect, test } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
-import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
 import { describeEntry, LoadClient } from "../harness/clients/load-client.ts";
-import { buildOldVersion } from "../harness/old-version.ts";
+import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
 import { pushTalker } from "../harness/images/talker-image.ts";
+import { buildOldVersion } from "../harness/old-version.ts";
 import {
   containers,
   davit,

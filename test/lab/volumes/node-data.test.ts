@@ -4,8 +4,8 @@
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import { argumentsOf, commandsIn } from "#test/remedies/commands.ts";
 import { type Cluster, CoordinatorProcess, joinNodes, startCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";

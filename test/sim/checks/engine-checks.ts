@@ -2,12 +2,12 @@
 // knows that the task has ended. S7: davit never touches containers that it does not own. S12: no machine is
 // overcommitted, and a volume's data is on one host only.
 
-import type { TaskAssignment } from "#core/model/assignments.ts";
 import { asId } from "#core/base/ids.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
-import type { Host } from "../world/host.ts";
 import { isWorkingImage } from "../workload/services.ts";
+import type { Host } from "../world/host.ts";
 import { BaseObserver, type Simulation } from "../world/simulation.ts";
 import type { ViolationRecorder } from "./violation.ts";
 

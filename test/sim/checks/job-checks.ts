@@ -2,8 +2,8 @@
 // valid cause, a suspended job starts no runs automatically, and the concurrency policy holds. A run succeeds only if
 // its containers really succeeded.
 
-import type { JobRun, JobSpec, JobState, RunCause } from "#core/model/services/job.ts";
 import type { Change, Service, ServiceVersion, Task } from "#core/model/records.ts";
+import type { JobRun, JobSpec, JobState, RunCause } from "#core/model/services/job.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 import type { Commit } from "#ports/store.ts";
 import { nextRunTime } from "../fakes/calendar.ts";

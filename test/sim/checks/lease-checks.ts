@@ -2,19 +2,19 @@
 // S20: while most nodes of the main site are silent no task is replaced, and afterwards each node that is still silent gets a full lease
 // again.
 
-import { leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { asId, type NodeId } from "#core/base/ids.ts";
+import { leaseMsOf } from "#core/facts/nodes/sites.ts";
+import { nodesWith } from "#core/facts/volumes/copies.ts";
 import { LEASE_MS } from "#core/model/nodes/lease.ts";
 import type { Task } from "#core/model/records.ts";
 import { type Presence, versionKey } from "#core/model/world.ts";
 import type { AgentFrame } from "#core/protocol/frames.ts";
 import type { Commit } from "#ports/store.ts";
-import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import type { Cluster } from "../world/cluster.ts";
+import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import type { Host } from "../world/host.ts";
 import { BaseObserver } from "../world/simulation.ts";
 import type { ViolationRecorder } from "./violation.ts";
-import { nodesWith } from "#core/facts/volumes/copies.ts";
 
 /** The maximum error over one lease of two clocks that each drift by 2000 ppm, plus rounding to milliseconds. */
 const CLOCK_ERROR_MS = LEASE_MS * 0.004 + 2;

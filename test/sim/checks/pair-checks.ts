@@ -2,8 +2,8 @@
 // P2: no term has two primaries, and two coordinators never act. P3: a replaced primary grants nothing. P4: after the
 // faults the pair repairs itself, or names the command that does. P5: a protected pair survives any one machine.
 
-import { unchanged } from "#core/commands/base/command.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { unchanged } from "#core/commands/base/command.ts";
 import { isSameData } from "#core/pair/pair-record.ts";
 import type { AgentFrame, CoordinatorFrame } from "#core/protocol/frames.ts";
 import { headOf } from "../fakes/sim-member-store.ts";

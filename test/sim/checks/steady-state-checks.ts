@@ -2,19 +2,19 @@
 // rollouts finish. L3: planning again changes nothing. L5: drained nodes are empty. L6: waiting tasks have a reason.
 // S7: no unassigned containers run. S21: the history is bounded.
 
-import { nextRunTime } from "../fakes/calendar.ts";
 import { asId, idSourceFrom } from "#core/base/ids.ts";
+import { isLost } from "#core/facts/nodes/nodes.ts";
+import { isPaused } from "#core/facts/services/rollouts.ts";
 import { TASK_HISTORY_LIMIT, VERSION_HISTORY_LIMIT, type Service, type Task } from "#core/model/records.ts";
 import { type Rollout } from "#core/model/services/rollout.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import { applyChanges, copyState, type State, versionKey } from "#core/model/world.ts";
 import { clockJumpChanges } from "#core/plan/clock-jumps.ts";
-import { RECHECK_MS } from "#core/plan/tasks/lost-edge-tasks.ts";
-import { isLost } from "#core/facts/nodes/nodes.ts";
-import { plan } from "#core/plan/plan.ts";
-import { isPaused } from "#core/facts/services/rollouts.ts";
-import { stepToChanges } from "#core/plan/tasks/step.ts";
 import { describeStep } from "#core/plan/describe-step.ts";
+import { plan } from "#core/plan/plan.ts";
+import { RECHECK_MS } from "#core/plan/tasks/lost-edge-tasks.ts";
+import { stepToChanges } from "#core/plan/tasks/step.ts";
+import { nextRunTime } from "../fakes/calendar.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
 import { alwaysSucceeds } from "../workload/jobs.ts";
 import { isWorkingImage } from "../workload/services.ts";

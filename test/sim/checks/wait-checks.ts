@@ -3,10 +3,10 @@
 
 import { leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { hasTerminated } from "#core/facts/services/tasks.ts";
-import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import type { Node, NodeStatus, Task } from "#core/model/records.ts";
 import type { TaskTemplate } from "#core/model/services/service-spec.ts";
 import { type State, versionKey } from "#core/model/world.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import type { DeadlineRule } from "./deadline-check.ts";
 import { isEngineDown } from "./node-gone.ts";
 

@@ -3,8 +3,8 @@
 
 import { STATE_DIR } from "#ssh/base/paths.ts";
 import type { AgentDisk } from "#workers/agent/os/disk.ts";
-import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
+import type { SeededRandom } from "../kernel/seeded-random.ts";
 
 export type DiskHealth = {
   /** Mean time of a durable write. */

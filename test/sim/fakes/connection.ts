@@ -2,10 +2,10 @@
 // order, but may be late or never arrive. During a partition they wait until it heals or one side closes: the
 // coordinator after missed keep-alives, the agent only when it is notified, which can be much later.
 
+import { reasonOf } from "#core/base/errors.ts";
+import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
 import type { AgentFrame, CoordinatorFrame, Frame } from "#core/protocol/frames.ts";
 import { MAX_QUEUED_BYTES } from "#core/protocol/frames.ts";
-import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
-import { reasonOf } from "#core/base/errors.ts";
 import type { ControlStream } from "#ports/node-session.ts";
 import type { AgentStream } from "#workers/agent/session/shared.ts";
 import type { Lifetime } from "../kernel/scheduler.ts";

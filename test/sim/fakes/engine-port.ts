@@ -1,8 +1,8 @@
 // Implements the ContainerEngine that a simulated agent calls. Every call takes time, fails while the daemon is down,
 // and sometimes hangs. The daemon completes a call even if the caller has died.
 
-import type { ResourceSpec } from "#core/model/services/service-spec.ts";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
+import type { ResourceSpec } from "#core/model/services/service-spec.ts";
 import {
   type ContainerEngine,
   type EngineContainer,

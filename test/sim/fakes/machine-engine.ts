@@ -3,9 +3,9 @@
 
 import type { ContainerRequest, EngineEvent, EngineNetwork } from "#ports/container-engine.ts";
 import { EngineError } from "#ports/container-engine.ts";
-import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { HostClock } from "../kernel/host-clock.ts";
 import { Lifetime, type Scheduler } from "../kernel/scheduler.ts";
+import type { SeededRandom } from "../kernel/seeded-random.ts";
 
 /** How the program in an image behaves. */
 export type Program = {

@@ -3,9 +3,9 @@
 
 import type { EndpointState } from "#core/model/network/routes.ts";
 import type { NetworkController } from "#ports/node-network.ts";
-import type { SeededRandom } from "../kernel/seeded-random.ts";
-import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
 import { proxyConfig } from "#workers/agent/network/ingress/config/proxy-config.ts";
+import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
+import type { SeededRandom } from "../kernel/seeded-random.ts";
 
 /** A real kernel needs about this long for a small rule change. */
 const APPLY_MS = 15;

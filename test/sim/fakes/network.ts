@@ -1,8 +1,8 @@
 // Simulates the network between machines: which paths work, and how long messages take. Links can be cut in one or both
 // directions, and listeners are notified of changes.
 
-import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Scheduler } from "../kernel/scheduler.ts";
+import type { SeededRandom } from "../kernel/seeded-random.ts";
 
 /** A machine as the network sees it. */
 export interface NetworkMachine {

@@ -2,10 +2,10 @@
 // write is the call as JSON, and a copy is the whole file as JSON.
 
 import { DavitError, DiskFullError } from "#core/base/errors.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
+import type { DeniedRequest } from "#core/facts/access/denied-requests.ts";
 import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
 import type { AuditEntry } from "#core/model/records.ts";
-import type { DeniedRequest } from "#core/facts/access/denied-requests.ts";
-import { SerialQueue } from "#core/base/serial-queue.ts";
 import { emptyState, RECORD_KINDS, type State } from "#core/model/world.ts";
 import type { DatabaseHead, PairRecord } from "#core/pair/pair-record.ts";
 import { MEMBER_RECORD_KINDS, type PairMemberStore, type RecordedWrite } from "#ports/pair.ts";

@@ -1,16 +1,16 @@
 // Simulates the coordinator's database in memory, with synced and unsynced transactions. Both survive a process crash.
 // A power loss can drop an unsynced transaction, always as a whole.
 
-import { invariant } from "#core/base/invariant.ts";
 import { DavitError, DiskFullError } from "#core/base/errors.ts";
+import { invariant } from "#core/base/invariant.ts";
+import { mergeDeniedRequests, type DeniedRequest } from "#core/facts/access/denied-requests.ts";
 import type { Epoch } from "#core/model/nodes/lease.ts";
 import type { AuditEntry, DavitEvent } from "#core/model/records.ts";
 import { applyChanges, copyState, emptyState, type MutableState } from "#core/model/world.ts";
 import type { PairRecord } from "#core/pair/pair-record.ts";
 import type { Commit, CommitResult, Precondition, LoadedState, Store } from "#ports/store.ts";
-import { mergeDeniedRequests, type DeniedRequest } from "#core/facts/access/denied-requests.ts";
-import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
+import type { SeededRandom } from "../kernel/seeded-random.ts";
 
 /** The number of events, and of audit entries, that the real store keeps. */
 const KEPT_ENTRIES = 10_000;

@@ -3,9 +3,9 @@
 // nor engine.
 
 import { asId, type TaskId } from "#core/base/ids.ts";
+import { FakeWatchdog } from "#test/fakes/fake-watchdog.ts";
 import { parseDeadlines } from "#workers/agent/fence/deadlines.ts";
 import { WATCHDOG_FILES } from "#workers/agent/fence/units.ts";
-import { FakeWatchdog } from "#test/fakes/fake-watchdog.ts";
 import type { HostClock } from "../kernel/host-clock.ts";
 import type { Lifetime } from "../kernel/scheduler.ts";
 import type { AgentFiles } from "./agent-files.ts";

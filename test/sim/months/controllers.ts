@@ -1,17 +1,17 @@
 // Creates the real controllers that other simulations leave out: those of certificates, state backups, usage,
 // autoscaling, problems and notifications. Certificates are plain text, and the ACME server grants every order.
 
-import type { ViewDependencies } from "#api/server/dependencies.ts";
 import { clusterViews } from "#api/handlers/monitoring/status.ts";
+import type { ViewDependencies } from "#api/server/dependencies.ts";
 import { CertificateController } from "#coordinator/certificates/certificate-controller.ts";
 import type { Controller, ControllerContext } from "#coordinator/controllers/controller.ts";
-import { NotificationController } from "#coordinator/notifications/notification-controller.ts";
 import { ProblemLogController } from "#coordinator/monitoring/problem-log-controller.ts";
+import { NotificationController } from "#coordinator/notifications/notification-controller.ts";
 import { AutoscaleController } from "#coordinator/scheduler/autoscale-controller.ts";
 import { StateBackupController } from "#coordinator/state-backups/state-backup-controller.ts";
 import { UsageController } from "#coordinator/usage/usage-controller.ts";
-import type { Node } from "#core/model/records.ts";
 import { STATE_BACKUP_LIMIT, STATE_BACKUPS_FOLDER } from "#core/model/cluster/state-backup.ts";
+import type { Node } from "#core/model/records.ts";
 import { findProblems } from "#core/problems/find-problems.ts";
 import { historyInMemory, steadyReading } from "#test/fakes/model-usage.ts";
 import { SimStore } from "../fakes/sim-store.ts";

@@ -3,12 +3,12 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { addImage } from "#core/commands/images/images.ts";
+import { createToken, revokeToken } from "#core/commands/access/tokens.ts";
 import { addNotificationChannel } from "#core/commands/cluster/notification-channels.ts";
+import { addImage } from "#core/commands/images/images.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { withLifetime } from "#core/commands/stacks/previews.ts";
 import { withProject } from "#core/commands/stacks/record-project.ts";
-import { createToken, revokeToken } from "#core/commands/access/tokens.ts";
 import { load, problems, sha256 } from "#test/compose/harness.ts";
 import { simHasher } from "../fakes/trust.ts";
 import type { Host } from "../world/host.ts";

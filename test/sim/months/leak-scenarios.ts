@@ -1,7 +1,6 @@
 // Repeats the work of one scenario with ever new names, and prints as JSON which owners hold more objects for each
 // repetition. test/sim/leaks.test.ts starts it as a process of its own, because collections.ts replaces Map and Set.
 
-import { measureHeap } from "./heap.ts";
 import { mkdtempSync, openSync, writeFileSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -12,17 +11,18 @@ import { createIssuerKey } from "#auth/keys.ts";
 import { scopesOfToken } from "#auth/roles.ts";
 import { createSigner, type SigningKey } from "#auth/signer.ts";
 import { createVolumeReplicaClient } from "#coordinator/volumes/volume-replica-client.ts";
-import { createToken } from "#core/commands/access/tokens.ts";
 import { asId } from "#core/base/ids.ts";
+import { createToken } from "#core/commands/access/tokens.ts";
 import type { Node, Volume } from "#core/model/records.ts";
 import { createUploadLoader } from "#dashboard/upload-loader.ts";
-import { readAccessLog } from "#workers/agent/network/ingress/access-log.ts";
-import { ImagePruner, KEEP_UNUSED_MS } from "#workers/agent/images/image-pruner.ts";
 import { AgentWorld, taskAssignmentOf } from "#test/agent/agent-world.ts";
 import { createTestBackend } from "#test/fakes/backend.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
 import { VolumeNode } from "#test/fakes/volume-node.ts";
+import { ImagePruner, KEEP_UNUSED_MS } from "#workers/agent/images/image-pruner.ts";
+import { readAccessLog } from "#workers/agent/network/ingress/access-log.ts";
+import { measureHeap } from "./heap.ts";
 
 const WARM_UP_STEPS = 2;
 const STEPS = 6;

@@ -1,10 +1,10 @@
 // Runs a cluster for 90 simulated days, and exits with 1 if anything keeps growing without a known bound. See
 // docs/simulation.md.
 
-import { livingCollections } from "./collections.ts";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { livingCollections } from "./collections.ts";
 import { playDay } from "./day.ts";
 import {
   DAYS,

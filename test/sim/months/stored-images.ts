@@ -8,13 +8,13 @@ import type { Controller, ControllerContext } from "#coordinator/controllers/con
 import { ImageCleanupController } from "#coordinator/images/image-cleanup-controller.ts";
 import { ImageDeliveryController } from "#coordinator/images/image-delivery-controller.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { digestHex, type ImageBlob, type ImageContent } from "#core/model/services/image.ts";
 import type { Node } from "#core/model/records.ts";
+import { digestHex, type ImageBlob, type ImageContent } from "#core/model/services/image.ts";
 import { BlobStore } from "#images/blob-store.ts";
 import type { AgentCore } from "#workers/agent/control/agent-core.ts";
 import type { AgentPorts } from "#workers/agent/control/agent-ports.ts";
-import { NodeImages } from "#workers/agent/images/node-images.ts";
 import { ImagePruner } from "#workers/agent/images/image-pruner.ts";
+import { NodeImages } from "#workers/agent/images/node-images.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
 

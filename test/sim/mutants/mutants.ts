@@ -5,9 +5,9 @@
 import { AT_MOST_ONE_MUTANTS } from "./at-most-one-mutants.ts";
 import { JOB_MUTANTS } from "./job-mutants.ts";
 import { MOVE_MUTANTS } from "./move-mutants.ts";
+import type { Mutant } from "./mutant.ts";
 import { PAIR_MUTANTS } from "./pair-mutants.ts";
 import { ROUTE_MUTANTS } from "./route-mutants.ts";
-import type { Mutant } from "./mutant.ts";
 import { SITE_MUTANTS } from "./site-mutants.ts";
 import { TRIAL_MUTANTS } from "./trial-mutants.ts";
 import { UNSIMULATED_MUTANTS } from "./unsimulated-mutants.ts";

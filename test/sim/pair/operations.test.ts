@@ -1,10 +1,10 @@
 // Simulates what users do with a standby coordinator: adding, removing, switching and upgrading it.
 
 import { describe, expect, test } from "vitest";
-import { MEMBER_FILE } from "#core/pair/pair-record.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import type { StoredImage } from "#core/model/services/image.ts";
 import { DATA_PART_CHARS } from "#core/pair/messages.ts";
+import { MEMBER_FILE } from "#core/pair/pair-record.ts";
 import { snapshotOf } from "../fakes/sim-member-store.ts";
 import { SIM_SCHEMA } from "../fakes/sim-store.ts";
 import { Scenario } from "./scenario.ts";

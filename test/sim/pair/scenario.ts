@@ -2,10 +2,10 @@
 // five times a second, and the checks of history, leases and the pair watch all that happens.
 
 import { expect } from "vitest";
-import { unchanged } from "#core/commands/base/command.ts";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { asId } from "#core/base/ids.ts";
 import { invariant } from "#core/base/invariant.ts";
+import { unchanged } from "#core/commands/base/command.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import type { Change } from "#core/model/records.ts";
 import type { PairStatus } from "#core/pair/status.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

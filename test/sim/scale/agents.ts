@@ -5,11 +5,11 @@
 
 import { createServer, type Socket } from "node:net";
 import { canonicalJson } from "#core/base/canonical.ts";
-import type { DocumentVersion } from "#core/model/nodes/document-version.ts";
-import type { Routes } from "#core/model/network/routes.ts";
-import type { TaskStatus } from "#core/model/records.ts";
 import type { TaskAssignment, AssignmentsDelta } from "#core/model/assignments.ts";
+import type { Routes } from "#core/model/network/routes.ts";
+import type { DocumentVersion } from "#core/model/nodes/document-version.ts";
 import { HEARTBEAT_INTERVAL_MS } from "#core/model/nodes/lease.ts";
+import type { TaskStatus } from "#core/model/records.ts";
 import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
 import {
   type AgentFrame,

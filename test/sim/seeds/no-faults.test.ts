@@ -3,8 +3,8 @@
 
 import { describe, expect, test } from "vitest";
 import type { Command } from "#core/commands/base/command.ts";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { updateNode } from "#core/commands/nodes/nodes.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { template } from "#test/fakes/world-model.ts";
 import { Cluster } from "../world/cluster.ts";

@@ -2,8 +2,8 @@
 // next seeds are in ../extended.
 
 import { describe, expect, test } from "vitest";
-import { seedBlocks, violationsOf } from "../seeds.ts";
 import { runSeed } from "../run-seed.ts";
+import { seedBlocks, violationsOf } from "../seeds.ts";
 
 describe("a simulated cluster under random faults", () => {
   test.each(seedBlocks(1, 12))(

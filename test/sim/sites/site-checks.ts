@@ -1,8 +1,8 @@
 // Checks the invariants of edge nodes. E1: an outage that is shorter than the lease loses no node. E2: a longer one
 // replaces only tasks that another node can take. E3: nothing in the main site waits for an edge node.
 
-import { gatewaysOf, leaseMsOf } from "#core/facts/nodes/sites.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { gatewaysOf, leaseMsOf } from "#core/facts/nodes/sites.ts";
 import type { Task } from "#core/model/records.ts";
 import type { Commit } from "#ports/store.ts";
 import { DeadlineCheck, type DeadlineRule } from "../checks/deadline-check.ts";

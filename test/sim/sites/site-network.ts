@@ -1,10 +1,10 @@
 // Simulates the links of edge nodes. Nodes of one site always reach each other. An edge node reaches a gateway only if
 // its site's uplink works, and if the meshes that both have applied agree. It reaches no other machine directly.
 
-import { pathBetween } from "#core/mesh/paths.ts";
 import { deepEqual } from "#core/base/canonical.ts";
-import type { NodeStatus } from "#core/model/records.ts";
+import { pathBetween } from "#core/mesh/paths.ts";
 import type { MeshRoutes } from "#core/model/network/routes.ts";
+import type { NodeStatus } from "#core/model/records.ts";
 import type { NetworkController } from "#ports/node-network.ts";
 import type { HopModel } from "../fakes/network.ts";
 import type { Host } from "../world/host.ts";

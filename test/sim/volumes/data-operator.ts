@@ -1,25 +1,27 @@
 // Acts as a user who works with data: moves, drains, promotes, forgets, imports, restores, prunes, stops services and
 // restores the coordinator, at random and whatever state the cluster is in. davit may refuse any of it.
 
-import { type Command, unchanged } from "#core/commands/base/command.ts";
-import { wakeServices } from "#core/commands/services/idle-scaling.ts";
-import { confirmDead, confirmUnknownHostDead, removeNode, updateNode } from "#core/commands/nodes/nodes.ts";
-import { removeService } from "#core/commands/services/services.ts";
-import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
-import { startService, stopService } from "#core/commands/services/stop-start.ts";
-import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
-import { useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
-import { backUpVolume, cancelRestore, restoreVolume } from "#core/commands/backups/volume-backups.ts";
-import { volumesToSwitch } from "#core/volumes/volume-groups.ts";
-import { importVolume, moveVolume, resolveImportTarget } from "#core/commands/volumes/volume-transfers.ts";
-import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
-import { volumeReplicaOf } from "#core/facts/volumes/volume-replicas.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { backUpVolume, cancelRestore, restoreVolume } from "#core/commands/backups/volume-backups.ts";
+import { type Command, unchanged } from "#core/commands/base/command.ts";
+import { confirmDead, confirmUnknownHostDead, removeNode, updateNode } from "#core/commands/nodes/nodes.ts";
+import { wakeServices } from "#core/commands/services/idle-scaling.ts";
+import { removeService } from "#core/commands/services/services.ts";
+import { startService, stopService } from "#core/commands/services/stop-start.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
+import { useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
+import { importVolume, moveVolume, resolveImportTarget } from "#core/commands/volumes/volume-transfers.ts";
+import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
+import { isDataMissing, nodesWith } from "#core/facts/volumes/copies.ts";
+import { volumeReplicaOf } from "#core/facts/volumes/volume-replicas.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import type { State, World } from "#core/model/world.ts";
+import { volumesToSwitch } from "#core/volumes/volume-groups.ts";
+import { allLists, listsOf } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import type { ViolationRecorder } from "../checks/violation.ts";
 import type { StoreFile } from "../fakes/sim-store.ts";
@@ -31,8 +33,6 @@ import { prune } from "./prune.ts";
 import { restoreCoordinator } from "./restore-coordinator.ts";
 import type { SimVolumeClients } from "./volume-clients.ts";
 import type { VolumeModel } from "./volume-model.ts";
-import { allLists, listsOf } from "#test/fakes/pins.ts";
-import { isDataMissing, nodesWith } from "#core/facts/volumes/copies.ts";
 
 export type DataOperatorInput = {
   readonly cluster: Cluster;

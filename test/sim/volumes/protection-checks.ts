@@ -7,17 +7,18 @@
 // D9: a move that waits for a lost target delays neither backups nor the second copy.
 
 import { volumeView } from "#api/views/volumes/volume-views.ts";
-import { backupReadiness } from "#core/commands/backups/due-backups.ts";
-import { nextReplicaAction } from "#core/commands/volumes/volume-replicas.ts";
-import { nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
 import { backupRecordOf } from "#core/backups/volume-backups.ts";
-import { volumeReplicaOf } from "#core/facts/volumes/volume-replicas.ts";
 import { asId, type VolumeId } from "#core/base/ids.ts";
-import { copyState, type World } from "#core/model/world.ts";
+import { backupReadiness } from "#core/commands/backups/due-backups.ts";
+import { nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
+import { nextReplicaAction } from "#core/commands/volumes/volume-replicas.ts";
 import { hasBackupOrReplica, hasSameBackupAndReplica } from "#core/commands/volumes/volume-settings.ts";
+import { isDataMissing } from "#core/facts/volumes/copies.ts";
+import { volumeReplicaOf } from "#core/facts/volumes/volume-replicas.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { VolumeReplica } from "#core/model/volumes/volume-replica.ts";
 import type { VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
+import { copyState, type World } from "#core/model/world.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";
 import type { Commit } from "#ports/store.ts";
 import type { ViolationRecorder } from "../checks/violation.ts";
@@ -27,7 +28,6 @@ import { BaseObserver } from "../world/simulation.ts";
 import { verbsOf } from "./follow-advice.ts";
 import { FULL_DISK_ERROR } from "./volume-clients.ts";
 import type { VolumeModel } from "./volume-model.ts";
-import { isDataMissing } from "#core/facts/volumes/copies.ts";
 
 export class ProtectionChecks extends BaseObserver {
   readonly #findings: ViolationRecorder;

@@ -4,6 +4,7 @@
 import { dataFacts, withCheck } from "#api/handlers/volumes/deletion-guard.ts";
 import type { VolumeSizeView } from "#contract/volumes/volumes.ts";
 import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
+import { copyOn, nodesWith } from "#core/facts/volumes/copies.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import { checkDeletion, type Deletion, type VolumeRisks } from "#core/volumes/check-deletion.ts";
@@ -11,7 +12,6 @@ import { copyRisks } from "#core/volumes/data-risk.ts";
 import { riskAcceptedByPrune, selectForPrune } from "#core/volumes/prune-selection.ts";
 import type { Host } from "../world/host.ts";
 import type { DataOperator, DataOperatorInput } from "./data-operator.ts";
-import { copyOn, nodesWith } from "#core/facts/volumes/copies.ts";
 
 type PruneArguments = { readonly names: readonly string[]; readonly force: boolean };
 

@@ -3,8 +3,8 @@
 
 import { createTrust, createSigners } from "#coordinator/keys/trust.ts";
 import { queryNodes } from "#coordinator/restore/query-nodes.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom } from "#core/base/ids.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { applyChanges, copyState } from "#core/model/world.ts";
 import { adoptRunningTasks } from "#core/restore/adopt.ts";
 import { blockVolumesUntilReported } from "#core/restore/block-volumes.ts";

@@ -1,8 +1,8 @@
 // Models the volumes of all hosts and one backup repository. Data is a list of numbered writes, which running containers
 // extend. Each agent runs its real volume store on its host's model.
 
-import type { VolumeStore } from "#workers/agent/volumes/store/volume-store.ts";
 import { VolumeNode } from "#test/fakes/volume-node.ts";
+import type { VolumeStore } from "#workers/agent/volumes/store/volume-store.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
 import type { Lifetime } from "../kernel/scheduler.ts";
 import type { Cluster } from "../world/cluster.ts";

@@ -1,10 +1,10 @@
 // Defines the kinds of faults and injects them into a simulation. Each enabled kind starts at random times and ends
 // after a while. All faults end before the recovery phase.
 
-import { NO_ENGINE_FAULTS, type SimContainer } from "../fakes/machine-engine.ts";
 import { GOOD_DISK } from "../fakes/agent-files.ts";
-import { GOOD_STORE } from "../fakes/sim-store.ts";
+import { NO_ENGINE_FAULTS, type SimContainer } from "../fakes/machine-engine.ts";
 import { GOOD_LINK } from "../fakes/network.ts";
+import { GOOD_STORE } from "../fakes/sim-store.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";

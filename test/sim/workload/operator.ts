@@ -1,17 +1,18 @@
 // Simulates the cluster's users, who deploy, update, scale, roll back, drain, label and remove at random times with the
 // real commands. Commands may be rejected. Accepted ones are reported to the checks.
 
-import type { Command } from "#core/commands/base/command.ts";
-import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
-import { checkGatewayIsNotNeeded } from "#core/commands/nodes/edge-settings.ts";
-import { runJob, setJobSuspended } from "#core/commands/services/jobs.ts";
-import { confirmDead, removeNode, updateNode } from "#core/commands/nodes/nodes.ts";
-import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
-import { rollbackService, scaleService, updateService } from "#core/commands/services/services.ts";
 import { DavitError } from "#core/base/errors.ts";
+import type { Command } from "#core/commands/base/command.ts";
+import { checkGatewayIsNotNeeded } from "#core/commands/nodes/edge-settings.ts";
+import { confirmDead, removeNode, updateNode } from "#core/commands/nodes/nodes.ts";
+import { runJob, setJobSuspended } from "#core/commands/services/jobs.ts";
+import { rollbackService, scaleService, updateService } from "#core/commands/services/services.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
+import { hasReleasedResources } from "#core/facts/services/tasks.ts";
+import { nodesWith } from "#core/facts/volumes/copies.ts";
 import type { Change, Service } from "#core/model/records.ts";
 import { isJobMode, type ServiceSpec, type StackSpec } from "#core/model/services/service-spec.ts";
-import { hasReleasedResources } from "#core/facts/services/tasks.ts";
 import { versionKey } from "#core/model/world.ts";
 import type { EngineChecks } from "../checks/engine-checks.ts";
 import type { HistoryChecks } from "../checks/history-checks.ts";
@@ -22,7 +23,6 @@ import type { Host } from "../world/host.ts";
 import { setGpusAction, randomPlacementAction, type UserAction, withRandomResources } from "./placement-actions.ts";
 import { randomRolloutRequest } from "./rollouts.ts";
 import { isWorkingImage, type ServiceGenerator } from "./services.ts";
-import { nodesWith } from "#core/facts/volumes/copies.ts";
 
 const MAX_STACKS = 3;
 /** A drained node is removed after this time if it is empty by then. */

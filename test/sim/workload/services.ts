@@ -6,10 +6,10 @@ import { type UpdatePolicy, DEFAULT_UPDATE_POLICY } from "#core/model/services/u
 import { stackOf } from "#test/fakes/stacks.ts";
 import { template } from "#test/fakes/world-model.ts";
 import type { Program } from "../fakes/machine-engine.ts";
-import { randomJobProgram, randomJob } from "./jobs.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import { withRandomSites } from "../sites/site-workload.ts";
 import type { Simulation } from "../world/simulation.ts";
+import { randomJobProgram, randomJob } from "./jobs.ts";
 import { withRandomDependencies } from "./placement-actions.ts";
 import { randomDeadline, randomPolicyOptions, randomStrategy } from "./rollouts.ts";
 

@@ -1,8 +1,8 @@
 // Simulates untrusted clients that replay recorded handshakes, forward those of other nodes, or sign with their own
 // key. S18: no agent accepts them. Also starts a stale coordinator from an old copy of the data. S2: agents refuse it.
 
-import type { AgentFrame, CoordinatorFrame, OpenFrame } from "#core/protocol/frames.ts";
 import type { Epoch } from "#core/model/nodes/lease.ts";
+import type { AgentFrame, CoordinatorFrame, OpenFrame } from "#core/protocol/frames.ts";
 import { reconnectDelayMs } from "#ssh/links/reconnect.ts";
 import type { AgentStream } from "#workers/agent/session/shared.ts";
 import type { ViolationRecorder } from "../checks/violation.ts";

@@ -1,16 +1,16 @@
 // Builds a simulated cluster in virtual time: one coordinator machine or a pair of them, and hosts that have already joined.
 
-import { FIRST_PROTOCOL } from "#core/model/features.ts";
 import { asId } from "#core/base/ids.ts";
-import type { Change } from "#core/model/records.ts";
 import { parseCidr } from "#core/base/ip-address.ts";
+import { FIRST_PROTOCOL } from "#core/model/features.ts";
 import { meshAddress, nextSubnet } from "#core/model/network/subnets.ts";
+import type { Change } from "#core/model/records.ts";
 import { applyChanges, type State } from "#core/model/world.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { buildMeshSection } from "#core/routes/cluster-routes.ts";
-import { publicNameOf, SiteNetwork } from "../sites/site-network.ts";
 import { StoreFile } from "../fakes/sim-store.ts";
 import { issuerKey, publicKey } from "../fakes/trust.ts";
+import { publicNameOf, SiteNetwork } from "../sites/site-network.ts";
 import { CoordinatorMachine, type RunningCoordinator } from "./coordinator-machine.ts";
 import { Host } from "./host.ts";
 import { SimPair } from "./pair.ts";

@@ -1,17 +1,17 @@
 // Simulates the coordinator's machine, which runs the real coordinator on a fake store, clock and network. The
 // coordinator can be killed, lose power and be restarted. In a pair there are two such machines (see pair.ts).
 
-import { assembleCoordinator, initializeState } from "#coordinator/control/assemble.ts";
 import type { CommitQueue } from "#coordinator/base/commit-queue.ts";
+import { assembleCoordinator, initializeState } from "#coordinator/control/assemble.ts";
+import type { Coordinator } from "#coordinator/control/coordinator.ts";
 import type { Controller, ControllerContext } from "#coordinator/controllers/controller.ts";
 import { ControllerRunner } from "#coordinator/controllers/runner.ts";
 import type { AgentAuth } from "#coordinator/keys/trust.ts";
-import type { Coordinator } from "#coordinator/control/coordinator.ts";
 import { PairMember } from "#coordinator/pair/member.ts";
-import type { Command, CommandContext } from "#core/commands/base/command.ts";
-import { gatewaysOf, leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom } from "#core/base/ids.ts";
+import type { Command, CommandContext } from "#core/commands/base/command.ts";
+import { gatewaysOf, leaseMsOf } from "#core/facts/nodes/sites.ts";
 import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { IssuerKey, Node } from "#core/model/records.ts";
 import type { Clock } from "#ports/clock.ts";
@@ -24,10 +24,10 @@ import type { NetworkMachine } from "../fakes/network.ts";
 import { SimMemberStore } from "../fakes/sim-member-store.ts";
 import { SIM_SCHEMA, SimStore, type StoreFile } from "../fakes/sim-store.ts";
 import { issuerKey, signerBy, simHasher, verifierOf } from "../fakes/trust.ts";
-import type { SeededRandom } from "../kernel/seeded-random.ts";
-import { HostClock } from "../kernel/host-clock.ts";
 import { CrashPoints } from "../kernel/crash-points.ts";
+import { HostClock } from "../kernel/host-clock.ts";
 import { Lifetime } from "../kernel/scheduler.ts";
+import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Host } from "./host.ts";
 import type { SimPair } from "./pair.ts";
 import type { Simulation } from "./simulation.ts";

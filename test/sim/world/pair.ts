@@ -4,8 +4,8 @@
 import { forceTakeover } from "#coordinator/pair/offline.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
-import type { StoredImage } from "#core/model/services/image.ts";
 import { invariant } from "#core/base/invariant.ts";
+import type { StoredImage } from "#core/model/services/image.ts";
 import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "#core/model/world.ts";
 import { isPaired, isSameData, isSamePairRecord, MEMBER_FILE } from "#core/pair/pair-record.ts";
 import type { PairStatus } from "#core/pair/status.ts";

@@ -1,17 +1,17 @@
 // Holds the state that all parts of a simulation share: time, random numbers, the journal, the network, the programs in
 // images, and observers.
 
-import type { Commit } from "#ports/store.ts";
-import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
 import { asId, type ClusterId, type NodeId } from "#core/base/ids.ts";
-import type { AgentFrame, CoordinatorFrame } from "#core/protocol/frames.ts";
+import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
 import type { State } from "#core/model/world.ts";
-import type { PeerListener } from "../fakes/peer-links.ts";
-import { Network } from "../fakes/network.ts";
+import type { AgentFrame, CoordinatorFrame } from "#core/protocol/frames.ts";
+import type { Commit } from "#ports/store.ts";
 import type { SimContainer, Program } from "../fakes/machine-engine.ts";
-import { SeededRandom } from "../kernel/seeded-random.ts";
+import { Network } from "../fakes/network.ts";
+import type { PeerListener } from "../fakes/peer-links.ts";
 import { Journal } from "../kernel/journal.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
+import { SeededRandom } from "../kernel/seeded-random.ts";
 import type { RunningCoordinator } from "./coordinator-machine.ts";
 import type { Host } from "./host.ts";
 

@@ -5,8 +5,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { publicKeyLine } from "../public-key.ts";
 import { createKeyPair } from "#ssh/base/key-pair.ts";
+import { publicKeyLine } from "../public-key.ts";
 
 test("every generated SSH private key can be parsed and yields its own public key", () => {
   for (let count = 0; count < 1_000; count++) {

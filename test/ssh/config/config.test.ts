@@ -6,10 +6,10 @@ import { tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
 import fc from "fast-check";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { verifyHostKey, parseKnownHosts } from "#ssh/config/known-hosts.ts";
-import { matchesPattern, matchesPatterns } from "#ssh/config/patterns.ts";
 import { isEncrypted } from "#ssh/config/key-files.ts";
+import { verifyHostKey, parseKnownHosts } from "#ssh/config/known-hosts.ts";
 import { parseConfigLines } from "#ssh/config/parse.ts";
+import { matchesPattern, matchesPatterns } from "#ssh/config/patterns.ts";
 import { parseTarget, type ResolveOptions, resolveRoute, resolveTarget } from "#ssh/config/resolve.ts";
 
 const ACCOUNT = execFileSync("id", ["-un"], { encoding: "utf8" }).trim();

@@ -1,23 +1,23 @@
 // Tests SSH connections, commands and streams against the server of the ssh2 package on loopback.
 
 import { createHash } from "node:crypto";
-import { createServer, type Server } from "node:net";
-import { Duplex } from "node:stream";
 import { mkdtempSync, rmSync } from "node:fs";
+import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { Duplex } from "node:stream";
 import { afterEach, expect, test } from "vitest";
 import { DavitError } from "#core/base/errors.ts";
-import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop, type KeepAlive } from "#ssh/connection/connection.ts";
-import { dialSocket } from "#ssh/connection/dial.ts";
-import { DialPolicy } from "#ssh/connection/dial-policy.ts";
-import { SshHostShell } from "#ssh/shell/host-shell.ts";
 import type { SshKeyPair } from "#ssh/base/key-pair.ts";
 import { CONTROL_SOCKET } from "#ssh/base/paths.ts";
 import type { HostKeyRule } from "#ssh/base/target.ts";
-import { closeFakeHosts, credentialsOf, type FakeHost, makeKey, startFakeHost, startRelay } from "../fake-host.ts";
+import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop, type KeepAlive } from "#ssh/connection/connection.ts";
+import { DialPolicy } from "#ssh/connection/dial-policy.ts";
+import { dialSocket } from "#ssh/connection/dial.ts";
 import { permanentLoginFailure } from "#ssh/connection/permanent-login-failures.ts";
 import { withJoinedWrites } from "#ssh/connection/tcp.ts";
+import { SshHostShell } from "#ssh/shell/host-shell.ts";
+import { closeFakeHosts, credentialsOf, type FakeHost, makeKey, startFakeHost, startRelay } from "../fake-host.ts";
 const key = makeKey();
 const dialPolicy = new DialPolicy();
 const opened: Connection[] = [];

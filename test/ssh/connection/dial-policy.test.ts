@@ -1,9 +1,9 @@
 // Tests the limits on concurrent SSH handshakes, and the reconnect backoff.
 
 import { expect, test } from "vitest";
+import { Semaphore } from "#ssh/base/semaphore.ts";
 import { DialPolicy } from "#ssh/connection/dial-policy.ts";
 import { reconnectDelayMs } from "#ssh/links/reconnect.ts";
-import { Semaphore } from "#ssh/base/semaphore.ts";
 
 /** Creates jobs that finish when the test says so, and counts how many run at once. */
 function makeWork(): { start: () => Promise<void>; finishOne: () => void; peak: () => number; running: () => number } {

@@ -4,12 +4,12 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { createClient } from "#client/client.ts";
 import { RateLimitError, waitingForRateLimit } from "#ports/rate-limit.ts";
 import { ConnectError } from "#ssh/base/connect-error.ts";
-import { remainingLimitMs } from "#ssh/connection/dial-rules.ts";
-import { type Dial, DialPolicy } from "#ssh/connection/dial-policy.ts";
 import { userDialHistories } from "#ssh/connection/dial-history-file.ts";
-import { createClient } from "#client/client.ts";
+import { type Dial, DialPolicy } from "#ssh/connection/dial-policy.ts";
+import { remainingLimitMs } from "#ssh/connection/dial-rules.ts";
 import { reconnectDelayMs } from "#ssh/links/reconnect.ts";
 
 const target = { user: "davit", host: "n2", port: 22 };

@@ -8,9 +8,9 @@ import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { ensureBinary } from "#ssh/install/agent.ts";
+import { PIECE_BYTES, uploadInPieces } from "#ssh/install/binary-pieces.ts";
 import { uploadBinary } from "#ssh/install/binary.ts";
 import { KilledHost } from "#test/fakes/killed-host.ts";
-import { PIECE_BYTES, uploadInPieces } from "#ssh/install/binary-pieces.ts";
 
 const PROGRAMS = ["mkdir", "dirname", "rm", "nice", "gzip", "sha256sum", "cut", "chmod", "sync", "ln", "mv"];
 const OLD = "#!/bin/sh\n# old\n";

@@ -4,8 +4,8 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { installScriptArgv } from "#ssh/install/engine.ts";
-import { KilledHost } from "#test/fakes/killed-host.ts";
 import { ensureDependencies } from "#ssh/install/update-agent.ts";
+import { KilledHost } from "#test/fakes/killed-host.ts";
 import { factsOf } from "../host-facts.ts";
 
 /** Records its name, its last argument, and whether daemon.json exists. `is-active` fails, as before a first start. */

@@ -2,13 +2,13 @@
 // behave as those systems' sources and documentation say.
 
 import { expect, test } from "vitest";
-import { checkPreflight } from "#ssh/preflight/check-preflight.ts";
-import { gatherFacts } from "#ssh/install/preflight.ts";
 import { AGENT_UNIT } from "#ssh/host-files/units.ts";
-import { labelForContainers } from "#workers/agent/engine/selinux.ts";
-import { renderUnit } from "#workers/agent/network/ingress/proxy-unit.ts";
-import { WIREGUARD_DIR } from "#workers/agent/network/base/mesh-names.ts";
+import { gatherFacts } from "#ssh/install/preflight.ts";
+import { checkPreflight } from "#ssh/preflight/check-preflight.ts";
 import { KilledHost } from "#test/fakes/killed-host.ts";
+import { labelForContainers } from "#workers/agent/engine/selinux.ts";
+import { WIREGUARD_DIR } from "#workers/agent/network/base/mesh-names.ts";
+import { renderUnit } from "#workers/agent/network/ingress/proxy-unit.ts";
 import { context, factsOf, NOW_MS } from "../host-facts.ts";
 
 /** These programs do nothing, so that the script neither changes this machine's network nor asks its services. */

@@ -4,11 +4,11 @@ import { once } from "node:events";
 import { PassThrough } from "node:stream";
 import { afterEach, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
+import { DialPolicy } from "#ssh/connection/dial-policy.ts";
+import { wrapChannel } from "#ssh/connection/wrap-channel.ts";
 import { BandwidthLimit } from "#ssh/links/bandwidth-limit.ts";
 import { edgeKeepAliveOf, edgeTimeoutsOf, type Gateway } from "#ssh/links/gateway-links.ts";
-import { DialPolicy } from "#ssh/connection/dial-policy.ts";
 import { NodeLinks } from "#ssh/links/node-links.ts";
-import { wrapChannel } from "#ssh/connection/wrap-channel.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { closeFakeHosts, type FakeHost, makeKey, startFakeHost } from "../fake-host.ts";
 

@@ -3,11 +3,11 @@
 import { PassThrough } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
-import { ConnectionPool } from "#ssh/links/connection-pool.ts";
+import { CONTROL_SOCKET, HTTP_SOCKET } from "#ssh/base/paths.ts";
 import { DialPolicy } from "#ssh/connection/dial-policy.ts";
+import { ConnectionPool } from "#ssh/links/connection-pool.ts";
 import { NodeLinks, type NodeLinksInput } from "#ssh/links/node-links.ts";
 import { OWN_NODE } from "#ssh/links/own-node.ts";
-import { CONTROL_SOCKET, HTTP_SOCKET } from "#ssh/base/paths.ts";
 import { closeFakeHosts, makeKey, startFakeHost } from "../fake-host.ts";
 
 const { publicKey, privateKey } = makeKey();

@@ -1,10 +1,10 @@
 // Tests how the preflight check evaluates the facts that were gathered from a host.
 
 import { describe, expect, test } from "vitest";
-import { installArgv, planEngine } from "#ssh/preflight/engine-plan.ts";
-import { parseFacts } from "#ssh/preflight/facts.ts";
 import { previousNodeIdOf, hasLeftovers, cloneSourceNameOf } from "#ssh/install/leftovers.ts";
 import { checkPreflight } from "#ssh/preflight/check-preflight.ts";
+import { installArgv, planEngine } from "#ssh/preflight/engine-plan.ts";
+import { parseFacts } from "#ssh/preflight/facts.ts";
 import { CLUSTER, context, factsOf, NOW_MS } from "../host-facts.ts";
 
 function os(id: string, version: string, name: string): string {

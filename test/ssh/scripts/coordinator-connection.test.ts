@@ -3,8 +3,8 @@
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { parseFacts } from "#ssh/preflight/facts.ts";
 import { withVariables } from "#ssh/base/script.ts";
+import { parseFacts } from "#ssh/preflight/facts.ts";
 import gatherFactsScript from "#ssh/scripts/gather-facts.sh" with { type: "text" };
 import { ScriptHost } from "../script-host.ts";
 

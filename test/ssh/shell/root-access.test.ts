@@ -1,9 +1,9 @@
 // Tests the classification of sudo's error messages. The messages come from the sources of sudo 1.9 and sudo-rs.
 
 import { expect, onTestFinished, test } from "vitest";
-import { connectAsUser } from "#ssh/shell/user-connection.ts";
 import { DialPolicy } from "#ssh/connection/dial-policy.ts";
 import { classifySudoError, findRootAccess } from "#ssh/shell/root-access.ts";
+import { connectAsUser } from "#ssh/shell/user-connection.ts";
 import { credentialsOf, makeKey, startFakeHost } from "../fake-host.ts";
 
 test.each([

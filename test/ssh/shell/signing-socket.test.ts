@@ -7,11 +7,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createAgent } from "ssh2";
 import { expect, onTestFinished, test } from "vitest";
-import { collectOffers } from "#ssh/keys/offers.ts";
-import { connectAsUser } from "#ssh/shell/user-connection.ts";
+import type { Credentials } from "#ssh/base/target.ts";
 import { DialPolicy } from "#ssh/connection/dial-policy.ts";
 import { serveAsAgent } from "#ssh/keys/agent-protocol.ts";
-import type { Credentials } from "#ssh/base/target.ts";
+import { collectOffers } from "#ssh/keys/offers.ts";
+import { connectAsUser } from "#ssh/shell/user-connection.ts";
 import { makeKey, startFakeHost } from "../fake-host.ts";
 
 async function serve(credentials: Credentials): Promise<string> {

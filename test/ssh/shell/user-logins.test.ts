@@ -6,11 +6,11 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { formatTarget } from "#ssh/base/target.ts";
 import { resolveRoute, type UserRoute } from "#ssh/config/resolve.ts";
 import { socketDialer } from "#ssh/connection/dial.ts";
 import { serveAsAgent, type SigningKey } from "#ssh/keys/agent-protocol.ts";
 import { Keyring } from "#ssh/keys/keyring.ts";
-import { formatTarget } from "#ssh/base/target.ts";
 import { userLoginsOf } from "#ssh/shell/user-logins.ts";
 import { type FakeHost, type FakeHostOptions, startFakeHost } from "../fake-host.ts";
 

@@ -2,13 +2,13 @@
 // and reports those versions. The coordinator relies on the reports. For example, it stops a task only after all nodes
 // have removed the task from their routes.
 
-import { type DocumentVersion, compareDocumentVersions } from "#core/model/nodes/document-version.ts";
-import type { TaskId } from "#core/base/ids.ts";
 import { deepEqual } from "#core/base/canonical.ts";
+import type { TaskId } from "#core/base/ids.ts";
+import { type DocumentVersion, compareDocumentVersions } from "#core/model/nodes/document-version.ts";
 import type { AppliedFrame } from "#core/protocol/frames.ts";
 import type { NetworkController } from "#ports/node-network.ts";
-import type { RoutesStore } from "../state/routes-store.ts";
 import type { AssignmentStore } from "../state/assignment-store.ts";
+import type { RoutesStore } from "../state/routes-store.ts";
 import type { RunStore } from "../state/run-store.ts";
 
 type AppliedVersionsInput = {

@@ -1,9 +1,9 @@
 // Tracks which tasks on this node are ready. The set is sent to the other nodes, so that they can stop routing to a
 // task without waiting for the coordinator.
 
+import type { TaskRun } from "../plan/types.ts";
 import type { AssignmentStore } from "../state/assignment-store.ts";
 import type { RunStore } from "../state/run-store.ts";
-import type { TaskRun } from "../plan/types.ts";
 
 const NO_TASKS: ReadonlySet<string> = new Set();
 

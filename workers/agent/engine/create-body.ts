@@ -3,6 +3,7 @@
 // and an init process is added only on request. Has no side effects, so tests see exactly what is sent.
 
 import { invariant } from "#core/base/invariant.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import type {
   BindMount,
   ConfigMount,
@@ -13,7 +14,6 @@ import type {
   VolumeMount,
 } from "#core/model/services/mounts.ts";
 import type { ContainerSpec, HealthTimingField, ResourceSpec } from "#core/model/services/service-spec.ts";
-import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { HostPathsByTarget, ContainerRequest } from "#ports/container-engine.ts";
 import { adaptToEngine, type EngineTraits, omitUndefined, runtimeConfig } from "./runtime-config.ts";
 

@@ -1,9 +1,9 @@
 // Implements the ContainerEngine interface with Docker's HTTP API on its Unix socket. Each method makes one or two API
 // calls and contains no scheduling logic.
 
+import type { VolumeAssignment } from "#core/model/assignments.ts";
 import { splitDigest, withTag } from "#core/model/services/image.ts";
 import type { ResourceSpec } from "#core/model/services/service-spec.ts";
-import type { VolumeAssignment } from "#core/model/assignments.ts";
 import {
   type AttachRequest,
   type ContainerEngine,
@@ -36,12 +36,14 @@ import { DaemonFacts } from "./daemon-facts.ts";
 import { startExec } from "./exec.ts";
 import { bodyOf, CALL_TIMEOUT_MS, EngineHttp, PING_TIMEOUT_MS } from "./http-client.ts";
 import { loadImage, saveImage } from "./image-archives.ts";
-import { registryAuthHeader, splitReference } from "./image-reference.ts";
 import { withMinimumIntervals } from "./image-health.ts";
 import { blankedLabels } from "./image-labels.ts";
+import { registryAuthHeader, splitReference } from "./image-reference.ts";
 import { findEmptyImageVolumes, imageVolumesOf } from "./image-volumes.ts";
 import { classifyPullError } from "./pull-errors.ts";
+import { HOST_GATEWAY } from "./runtime-config.ts";
 import { createProgressCheck, parseProgressOrThrow, LogFrameDecoder, readJsonLines } from "./streams.ts";
+import { prepareSubpaths } from "./subpaths.ts";
 import {
   type EventJson,
   type ImageJson,
@@ -56,8 +58,6 @@ import {
   readNetworkMembers,
   readRegistrySettings,
 } from "./wire.ts";
-import { HOST_GATEWAY } from "./runtime-config.ts";
-import { prepareSubpaths } from "./subpaths.ts";
 
 /**
  * Timeout for creating or starting a container. With thirty containers at once on a busy host, the disk, network and

@@ -14,6 +14,7 @@ import {
   RUNTIME_VARIABLES,
 } from "#core/model/functions/function.ts";
 import type { BindMount } from "#core/model/services/mounts.ts";
+import { isProgram } from "#core/model/services/program.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 import {
   type ContainerRequest,
@@ -22,14 +23,13 @@ import {
   type HostPathsByTarget,
   type RegistryLogin,
 } from "#ports/container-engine.ts";
-import type { RunHostCommand } from "../os/run-command.ts";
 import { isEmptyFolder } from "../os/disk.ts";
+import type { RunHostCommand } from "../os/run-command.ts";
 import { DockerEngine } from "./docker-engine.ts";
 import { bodyOf, EngineHttp } from "./http-client.ts";
 import { splitReference } from "./image-reference.ts";
-import { parseProgressOrThrow, readJsonLines } from "./streams.ts";
 import { selinuxConfinesContainers, labelAsExecutable, labelForContainers } from "./selinux.ts";
-import { isProgram } from "#core/model/services/program.ts";
+import { parseProgressOrThrow, readJsonLines } from "./streams.ts";
 
 const NOBODY = 65_534;
 /** The libraries that prebuilt native addons expect on every Linux. They are in the same folder as the C library. */

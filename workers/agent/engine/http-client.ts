@@ -1,8 +1,8 @@
 // An HTTP client for Docker's Unix socket. It negotiates the API version, sends and parses JSON, and throws failures as
 // EngineError. It does not retry.
 
-import { EngineError, type EngineErrorKind } from "#ports/container-engine.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import { EngineError, type EngineErrorKind } from "#ports/container-engine.ts";
 
 /** The newest API version that this client was written for, and the oldest that it supports (Docker 20.10). */
 const NEWEST_API = [1, 53] as const;

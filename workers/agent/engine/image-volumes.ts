@@ -12,8 +12,8 @@ import {
   type VolumeMount,
 } from "#core/model/services/mounts.ts";
 import { type ContainerRequest, EngineError } from "#ports/container-engine.ts";
-import type { ContainerInspectJson } from "./wire.ts";
 import { hasValidHistoryFile } from "../volumes/store/has-history.ts";
+import type { ContainerInspectJson } from "./wire.ts";
 
 type ImageVolume = { readonly volume: VolumeAssignment; readonly mount: VolumeMount };
 

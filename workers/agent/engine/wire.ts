@@ -1,9 +1,10 @@
 // Defines the fields of Docker's API responses that the agent reads, and converts them to the types of the
 // ContainerEngine interface.
 
-import { parsePort } from "#core/facts/network/ports.ts";
 import { posix } from "node:path";
 import { optionalField } from "#core/base/optional-field.ts";
+import { parsePort } from "#core/facts/network/ports.ts";
+import { isImageVolumeName } from "#core/model/services/mounts.ts";
 import type {
   ContainerState,
   EngineContainer,
@@ -14,7 +15,6 @@ import type {
 } from "#ports/container-engine.ts";
 import { NANOS_PER_MS } from "./create-body.ts";
 import { withoutBlankedLabels } from "./image-labels.ts";
-import { isImageVolumeName } from "#core/model/services/mounts.ts";
 
 export type ContainerListJson = {
   readonly Id: string;

@@ -3,11 +3,11 @@
 // stop it. The agent keeps the deadlines current. The agent also creates a cgroup for each such task before the
 // container exists, and removes the cgroup afterwards.
 
-import type { TaskAssignment } from "#core/model/assignments.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import type { TaskId } from "#core/base/ids.ts";
-import type { NodeStatus } from "#core/model/records.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { NodeStatus } from "#core/model/records.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { AgentDisk } from "../os/disk.ts";

@@ -2,11 +2,11 @@
 // recreates the files with which the agent reserves disk space.
 
 import { reasonOf } from "#core/base/errors.ts";
+import type { DiskReserve } from "#disk/reserve.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import { Loop } from "#ports/loop.ts";
 import { type RunHostCommand, runOrThrow } from "../os/run-command.ts";
-import type { DiskReserve } from "#disk/reserve.ts";
 import type { HostResources } from "./resource-pressure.ts";
 
 const CHECK_INTERVAL_MS = 10_000;

@@ -6,16 +6,16 @@ import type { Counters } from "#core/model/nodes/usage-counters.ts";
 import type { AttachedContainers, ContainerEngine } from "#ports/container-engine.ts";
 import type { EngineVolumes } from "#ports/engine-volumes.ts";
 import type { AgentCore } from "../control/agent-core.ts";
-import type { DashboardTunnel } from "./dashboard-tunnel.ts";
+import type { ImagePruner } from "../images/image-pruner.ts";
 import type { NodeFolders } from "../images/node-folders.ts";
 import type { NodeImages } from "../images/node-images.ts";
-import type { VolumeOperationDeps } from "../volumes/base/operation.ts";
-import type { VolumeStore } from "../volumes/store/volume-store.ts";
-import type { LogArchive } from "../logs/log-archive.ts";
-import type { JoinTunnel } from "./join-tunnel.ts";
 import type { StagedImages } from "../images/staged-images.ts";
+import type { LogArchive } from "../logs/log-archive.ts";
+import type { VolumeOperationDeps } from "../volumes/base/operation.ts";
 import type { SentFilesStore } from "../volumes/sent-files/sent-files-store.ts";
-import type { ImagePruner } from "../images/image-pruner.ts";
+import type { VolumeStore } from "../volumes/store/volume-store.ts";
+import type { DashboardTunnel } from "./dashboard-tunnel.ts";
+import type { JoinTunnel } from "./join-tunnel.ts";
 
 export type HttpHandlerContext = {
   readonly core: AgentCore;

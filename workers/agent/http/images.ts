@@ -1,6 +1,7 @@
 // Serves the coordinator's requests about images: loads an image into Docker, inspects one, looks up its digest in
 // its registry, or tries a login there.
 
+import { registryOf } from "#core/model/access/registry-key.ts";
 import type {
   CheckLoginRequest,
   LoginCheck,
@@ -11,7 +12,6 @@ import type {
 } from "#core/protocol/image-calls.ts";
 import { repositoryPathOf } from "../engine/image-reference.ts";
 import type { HttpHandlerContext } from "./context.ts";
-import { registryOf } from "#core/model/access/registry-key.ts";
 
 /**
  * How long an image upload may go without new data. After this time, the agent assumes that the coordinator has

@@ -5,8 +5,8 @@
 import { once } from "node:events";
 import type { ServerResponse } from "node:http";
 import { text as readText } from "node:stream/consumers";
-import { MATCH_TIMEOUT_MS, SLOW_PATTERN_REASON } from "#core/logs/line-filter.ts";
 import { asId } from "#core/base/ids.ts";
+import { MATCH_TIMEOUT_MS, SLOW_PATTERN_REASON } from "#core/logs/line-filter.ts";
 import {
   type ListLogsRequest,
   type ListLogsResponse,

@@ -5,16 +5,16 @@
 
 import type { ServerResponse } from "node:http";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { isServerlessFunction } from "#core/model/functions/function.ts";
 import { asId } from "#core/base/ids.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import { isServerlessFunction } from "#core/model/functions/function.ts";
 import type { AgentLine, QueryReader } from "#core/protocol/agent-api.ts";
 import { EngineError } from "#ports/container-engine.ts";
 import { oomKillLine } from "../logs/container-source.ts";
+import { LogLineSplitter, type LogLine } from "../logs/log-lines.ts";
 import { attemptOf } from "../plan/types.ts";
 import type { ObservedContainer } from "../plan/types.ts";
 import type { HttpHandlerContext } from "./context.ts";
-import { LogLineSplitter, type LogLine } from "../logs/log-lines.ts";
 
 /** How often to check for the task's next attempt when `follow` is set. */
 const NEXT_ATTEMPT_POLL_MS = 200;

@@ -1,11 +1,11 @@
 // Measures the network path from this node to another node (a peer), at the coordinator's request.
 
-import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
 import { DavitError } from "#core/base/errors.ts";
+import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
 import type { QueryReader } from "#core/protocol/agent-api.ts";
 import type { AgentCore } from "../control/agent-core.ts";
-import { measurePeer } from "../network/mesh/measure.ts";
 import { meshOf } from "../network/base/network-view.ts";
+import { measurePeer } from "../network/mesh/measure.ts";
 import { runOnHost } from "../os/run-command.ts";
 
 /**

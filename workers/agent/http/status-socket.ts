@@ -12,8 +12,8 @@ import {
   type WaitingVolume,
 } from "#core/protocol/local-status.ts";
 import type { AgentCore } from "../control/agent-core.ts";
-import { answersDirectly } from "../network/mesh/measure.ts";
 import { meshOf } from "../network/base/network-view.ts";
+import { answersDirectly } from "../network/mesh/measure.ts";
 import { runOnHost } from "../os/run-command.ts";
 
 export function serveLocalCommands(runtimeDir: string, core: AgentCore): readonly Server[] {

@@ -2,14 +2,14 @@
 // itself, without a registry. The node does not listen for image requests from peers until it has such an image, so no
 // extra port is opened if the feature is unused.
 
-import { nodesInSiteOf } from "#core/mesh/paths.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import { nodesInSiteOf } from "#core/mesh/paths.ts";
 import type { MeshNode } from "#core/model/network/routes.ts";
 import { storedFoldersOf } from "#core/model/volumes/stored-folder.ts";
-import type { Clock } from "#ports/clock.ts";
-import type { Hasher } from "#ports/hasher.ts";
 import { PEER_IMAGE_PORT } from "#core/protocol/image-calls.ts";
+import type { Clock } from "#ports/clock.ts";
 import type { ContainerEngine, ImageArchives } from "#ports/container-engine.ts";
+import type { Hasher } from "#ports/hasher.ts";
 import { Loop } from "#ports/loop.ts";
 import type { AgentCore } from "../control/agent-core.ts";
 import { meshOf } from "../network/base/network-view.ts";

@@ -4,6 +4,8 @@
 // an image becomes untagged when its tag moves to a newer image.
 
 import { reasonOf } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import { isClusterImage, splitDigest, withTag } from "#core/model/services/image.ts";
 import type { ResolveImageResponse } from "#core/protocol/image-calls.ts";
 import type { Clock } from "#ports/clock.ts";
@@ -11,12 +13,10 @@ import type { ContainerEngine } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import { Loop } from "#ports/loop.ts";
 import type { AgentCore } from "../control/agent-core.ts";
-import type { AgentDisk } from "../os/disk.ts";
-import { readState } from "../state/read-state.ts";
 import type { Capacity } from "../host/resource-pressure.ts";
-import { asId } from "#core/base/ids.ts";
-import { SerialQueue } from "#core/base/serial-queue.ts";
+import type { AgentDisk } from "../os/disk.ts";
 import { isUp, type ObservedContainer } from "../plan/types.ts";
+import { readState } from "../state/read-state.ts";
 
 const IMAGE_USAGE_FILE = "images.json";
 /** The IDs of the images that davit has pulled, as opposed to those that a user has built or loaded on the host. */

@@ -5,8 +5,8 @@
 import { mkdir, readdir, readFile, rename, rm, stat, utimes } from "node:fs/promises";
 import { join } from "node:path";
 import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
-import { type ImageBlob, shortReference } from "#core/model/services/image.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import { type ImageBlob, shortReference } from "#core/model/services/image.ts";
 import type { OfferBlobsResponse } from "#core/protocol/image-calls.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import type { Clock } from "#ports/clock.ts";

@@ -5,9 +5,9 @@
 
 import { checkClaims } from "#auth/claims.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import type { MeshNode } from "#core/model/network/routes.ts";
 import { isImageName } from "#core/model/services/image-name.ts";
 import { isClusterImage, referenceHasDigest } from "#core/model/services/image.ts";
-import type { MeshNode } from "#core/model/network/routes.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { ContainerEngine, ImageArchives } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";

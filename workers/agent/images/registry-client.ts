@@ -5,11 +5,11 @@
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { registryOf } from "#core/model/access/registry-key.ts";
 import { DIGEST_PATTERN } from "#core/model/services/image.ts";
 import { type LoginCheck, type ResolveImageResponse } from "#core/protocol/image-calls.ts";
 import type { RegistryLogin, RegistrySettings } from "#ports/container-engine.ts";
 import { repositoryPathOf, splitReference } from "../engine/image-reference.ts";
-import { registryOf } from "#core/model/access/registry-key.ts";
 
 /** Timeout for a whole lookup. If the registry is down, a deployment can be delayed by this long. */
 const LOOKUP_TIMEOUT_MS = 5_000;

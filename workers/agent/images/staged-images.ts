@@ -3,8 +3,8 @@
 
 import { existsSync } from "node:fs";
 import { DiskFullError } from "#core/base/errors.ts";
-import { blobsOf, type ImageBlob } from "#core/model/services/image.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import { blobsOf, type ImageBlob } from "#core/model/services/image.ts";
 import type { OfferBlobsResponse, OfferImageRequest } from "#core/protocol/image-calls.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import type { Clock } from "#ports/clock.ts";

@@ -5,8 +5,8 @@
 import { chmod, chown, mkdir, open, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { DavitError } from "#core/base/errors.ts";
-import { FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
 import type { ImageBlob } from "#core/model/services/image.ts";
+import { FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
 import { decodeIndex, MAX_INDEX_BYTES } from "#core/model/volumes/stored-folder.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import { forEachConcurrently } from "#images/streams.ts";

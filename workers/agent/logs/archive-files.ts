@@ -2,9 +2,9 @@
 // file describes its log completely, so one rename adds a log, and no index can disagree with the files.
 
 import { readdir } from "node:fs/promises";
+import type { AttemptLog } from "#core/protocol/log-calls.ts";
 import { ifExists } from "#disk/read-file.ts";
 import type { EngineContainer } from "#ports/container-engine.ts";
-import type { AttemptLog } from "#core/protocol/log-calls.ts";
 
 /** The archive's directory, inside the agent's state directory. */
 export const ARCHIVE_DIRECTORY = "logs";

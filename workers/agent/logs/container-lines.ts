@@ -2,8 +2,8 @@
 
 import { toLogTime } from "#core/logs/line-filter.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
-import { type LogLine, LogLineSplitter } from "./log-lines.ts";
 import { openLogFiles, readLogFiles } from "./json-log-files.ts";
+import { type LogLine, LogLineSplitter } from "./log-lines.ts";
 
 /** `finalLine` is a line from davit that follows the container's output, such as the reason for a kill. */
 export type ContainerLogSource = {

@@ -2,9 +2,9 @@
 // is loaded when the first log is saved, so that an idle agent stays small.
 
 import { reasonOf } from "#core/base/errors.ts";
-import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "#core/model/nodes/log-retention.ts";
-import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
+import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "#core/model/nodes/log-retention.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";

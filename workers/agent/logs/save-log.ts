@@ -9,10 +9,10 @@ import { text as readText } from "node:stream/consumers";
 import type { SerialQueue } from "#core/base/serial-queue.ts";
 import type { AttemptLog } from "#core/protocol/log-calls.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
-import type { LogLine } from "./log-lines.ts";
 import { archiveFileName } from "./archive-files.ts";
 import { temporaryPathOf, writeArchiveFile } from "./archive-format.ts";
 import { type ContainerLogSource, readContainerLines } from "./container-lines.ts";
+import type { LogLine } from "./log-lines.ts";
 import { type HelperOptions, startLogHelper } from "./start-helper.ts";
 
 /** The number of entries that the agent reads itself. Reading many more would increase the agent's memory use. */

@@ -3,15 +3,15 @@
 // search continues with the other logs.
 
 import { join } from "node:path";
+import { reasonOf } from "#core/base/errors.ts";
 import { compilePattern, isInTimeRange, type LinePattern } from "#core/logs/line-filter.ts";
 import { mergeLogs } from "#core/logs/merge-lines.ts";
-import { reasonOf } from "#core/base/errors.ts";
 import { type AttemptLog, type KeyedLogLine, logKey, type ReadLogsMessage } from "#core/protocol/log-calls.ts";
 import { type ContainerEngine, EngineError } from "#ports/container-engine.ts";
-import type { LogLine } from "./log-lines.ts";
 import { type ArchivedLog, listArchive } from "./archive-files.ts";
 import { readArchiveFile } from "./archive-format.ts";
 import { type ContainerLogSource, readContainerLines } from "./container-lines.ts";
+import type { LogLine } from "./log-lines.ts";
 import type { SearchJob } from "./start-helper.ts";
 
 /** The number of lines in one write. */

@@ -2,13 +2,13 @@
 // called a condition. The results become part of the node's report to the coordinator. The `engine` condition is
 // checked elsewhere, in tasks/engine-outage.ts.
 
-import { type ConditionState, observeCondition } from "#core/model/nodes/condition-state.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { type ConditionState, observeCondition } from "#core/model/nodes/condition-state.ts";
 import type { ConditionName } from "#core/model/nodes/node-conditions.ts";
 import type { Welcome } from "#core/protocol/frames.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
-import type { NetworkStages } from "../network/network-driver.ts";
 import { diskPressure, type HostResources, memoryPressure } from "../host/resource-pressure.ts";
+import type { NetworkStages } from "../network/network-driver.ts";
 
 const CHECK_INTERVAL_MS = 2_000;
 /** How long a fault must last before it is reported. A full disk is reported at once, because it rarely recovers. */

@@ -1,9 +1,9 @@
 // Reports the node's metrics to the coordinator with every third heartbeat, in "metrics" frames. Every 30 s, the reporter
 // also reads the node info (Docker version, resources, ports in use), and sends the info if it has changed.
 
-import type { OpenSession, SharedSessionState } from "../session/shared.ts";
 import type { NodeInfoReader } from "../host/node-info.ts";
 import { cpuBusyFraction, type CpuTimes, cpuTimes, diskBytes, memoryUsedBytes } from "../host/proc.ts";
+import type { OpenSession, SharedSessionState } from "../session/shared.ts";
 
 const HEARTBEATS_PER_METRICS = 3;
 const NODE_INFO_INTERVAL_MS = 30_000;

@@ -6,10 +6,10 @@ import { tryRead } from "#disk/read-file.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
 import type { ContainerNetwork } from "#ports/node-network.ts";
 import { bridgeOptions } from "../engine/bridge-options.ts";
+import type { RunHostCommand } from "../os/run-command.ts";
 import { resolvConfPath } from "./dns/dns-controller.ts";
 import { bridgeMtu } from "./mesh/plan-mesh.ts";
 import { findUplinks, smallestMtu } from "./mesh/underlay.ts";
-import type { RunHostCommand } from "../os/run-command.ts";
 
 /** `resolvConfDirectory` is where the DNS controller writes the tasks' resolv.conf files. */
 export function createContainerNetwork(

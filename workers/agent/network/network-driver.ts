@@ -6,10 +6,10 @@
 // send requests to a task that was removed from load balancing.
 
 import { backoffMs } from "#core/base/backoff.ts";
-import { type DocumentVersion, compareDocumentVersions } from "#core/model/nodes/document-version.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import type { TaskId } from "#core/base/ids.ts";
 import type { MeshRoutes } from "#core/model/network/routes.ts";
+import { type DocumentVersion, compareDocumentVersions } from "#core/model/nodes/document-version.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import { Loop } from "#ports/loop.ts";

@@ -2,11 +2,11 @@
 // stored assignments, it asks the other agents (peers) whether they know of newer data. It also answers their questions.
 // src/core/volumes/data-wait.ts has the rules.
 
-import type { OtherCopies, TaskAssignment } from "#core/model/assignments.ts";
-import { type DataHistory, lineagesOf } from "#core/model/volumes/data-history.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import type { OtherCopies, TaskAssignment } from "#core/model/assignments.ts";
 import type { MeshNode } from "#core/model/network/routes.ts";
+import { type DataHistory, lineagesOf } from "#core/model/volumes/data-history.ts";
 import type { WaitingVolume } from "#core/protocol/local-status.ts";
 import { type DataVersion, MAX_PEER_VOLUMES, type PeerDataAnswer } from "#core/protocol/peer-frames.ts";
 import { type DataWait, dataWaitOf, describeDataWait, mayHaveNewerCopy } from "#core/volumes/data-wait.ts";

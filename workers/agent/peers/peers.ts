@@ -12,10 +12,10 @@ import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { PeerLinks } from "#ports/peer-links.ts";
 import type { Signer, Verifier } from "#ports/signer.ts";
-import { HealthReceiver, type HealthReceiverContext } from "./health-receiver.ts";
-import { PeerHealth } from "./peer-health.ts";
 import { HealthPublisher, type HealthPublisherContext } from "./health-publisher.ts";
+import { HealthReceiver, type HealthReceiverContext } from "./health-receiver.ts";
 import { MeshTraffic } from "./mesh-traffic.ts";
+import { PeerHealth } from "./peer-health.ts";
 import { planWatching, ringAfter } from "./watch-plan.ts";
 
 /** How often the endpoints of a silent peer are probed. Agents up to version 0.2.0 also need a report this often. */

@@ -1,9 +1,9 @@
 // Classifies the exit of a container: the task's attempt (one run of its container) completed, failed, or was
 // interrupted by the host or the engine. Has no side effects.
 
-import type { TaskStatus } from "#core/model/records.ts";
 import { CLEAN_EXIT_MESSAGE, CLEAN_EXIT_RESTART_HINT } from "#core/facts/services/restarts.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { TaskStatus } from "#core/model/records.ts";
 import { leaseExpiredReason, watchdogKillReason } from "./plan-lease.ts";
 import { exitReason, externalStopReason } from "./reasons.ts";
 import { lostNetworkReason } from "./shared-network.ts";

@@ -1,11 +1,11 @@
 // Builds the name and labels of the container for one attempt (one run) of a task. The labels let the agent identify
 // its containers even if it has lost its state.
 
-import { hostnameFor } from "#core/facts/volumes/hostnames.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { hostnameFor } from "#core/facts/volumes/hostnames.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import type { ContainerRequest } from "#ports/container-engine.ts";
 import { gatewayOf } from "#core/model/network/subnets.ts";
+import type { ContainerRequest } from "#ports/container-engine.ts";
 import { LIMITS_LABEL, limitsKey } from "./resize.ts";
 import { ADDRESS_LABEL, findMain, MAIN_ADDRESS_LABEL, MAIN_CONTAINER_LABEL } from "./shared-network.ts";
 import { BRIDGE, type PlanInput } from "./types.ts";

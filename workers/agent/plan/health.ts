@@ -1,10 +1,10 @@
 // Evaluates the health of a running container, and decides whether the agent must probe it. ports.ts adds
 // what depends on its listening sockets. Has no side effects.
 
-import { firstProtocolWithProbe } from "#core/protocol/agent-features.ts";
-import type { TaskAssignment } from "#core/model/assignments.ts";
 import { localDataOf } from "#core/facts/volumes/task-data.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { HealthSpec } from "#core/model/services/service-spec.ts";
+import { firstProtocolWithProbe } from "#core/protocol/agent-features.ts";
 import { DEFAULT_START_INTERVAL_MS, MAX_CHECK_WAIT_MS } from "./check-times.ts";
 import { addressOf } from "./shared-network.ts";
 import type { ReadinessInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";

@@ -1,8 +1,8 @@
 // Reports the volumes that a task has for its image's VOLUME paths, and lets only one task at a time use them. Has no
 // side effects.
 
-import type { TaskAssignment } from "#core/model/assignments.ts";
 import { deepEqual } from "#core/base/canonical.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import { isUp, type ObservedContainer, type PlanInput, type TaskRun } from "./types.ts";
 
 export function withImageVolumes(run: TaskRun, container: ObservedContainer | undefined): TaskRun {

@@ -3,13 +3,13 @@
 // why the attempt must wait or is rejected. Has no side effects.
 
 import type { TaskFailureCause } from "#contract/base/constants.ts";
-import { parsePort, type HostPortBinding, findConflictingBinding } from "#core/facts/network/ports.ts";
 import { asId } from "#core/base/ids.ts";
+import { parsePort, type HostPortBinding, findConflictingBinding } from "#core/facts/network/ports.ts";
+import { secretUses } from "#core/model/access/secret.ts";
+import type { VolumeAssignment, TaskAssignment } from "#core/model/assignments.ts";
 import { isClusterImage } from "#core/model/services/image.ts";
 import type { ConfigMount, Mount } from "#core/model/services/mounts.ts";
-import { secretUses } from "#core/model/access/secret.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
-import type { VolumeAssignment, TaskAssignment } from "#core/model/assignments.ts";
 import type { BridgeMismatch } from "../engine/bridge-options.ts";
 import { ADDRESS_LABEL, findMain } from "./shared-network.ts";
 import { mayStartNow } from "./start-order.ts";

@@ -3,23 +3,25 @@
 // else is planned, except a stop if the task's lease (its time-limited right to run) expires. Has no side effects.
 
 import type { TaskId } from "#core/base/ids.ts";
+import { optionalField } from "#core/base/optional-field.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
-import type { TaskAssignment } from "#core/model/assignments.ts";
-import { optionalField } from "#core/base/optional-field.ts";
+import { endAttemptOnExit } from "./container-exit.ts";
 import { containerRequest, HOSTNAME_LABEL } from "./container-request.ts";
-import { initialRun } from "./initial-run.ts";
 import { probeOf, evaluateHealth, skipsPortWait, withCheckResult } from "./health.ts";
-import { planPorts } from "./ports.ts";
-import { holdWaitReason } from "./plan-hold.ts";
+import { otherWriterReason, withImageVolumes } from "./image-volumes.ts";
+import { initialRun } from "./initial-run.ts";
 import { planDrain } from "./plan-drain.ts";
-import { downloadReasonChange } from "./reasons.ts";
-import { isMainShuttingDown, lostNetworkReason } from "./shared-network.ts";
-import { mayStartNow } from "./start-order.ts";
+import { holdWaitReason } from "./plan-hold.ts";
 import { leaseWaitReason, clearLeaseExpiryIfRenewed, leaseExpiresAtMs, planLeaseExpiryStops } from "./plan-lease.ts";
 import { withoutOutage } from "./plan-outage.ts";
 import { planPrepare } from "./plan-prepare.ts";
+import { planPorts } from "./ports.ts";
+import { downloadReasonChange } from "./reasons.ts";
 import { planResize } from "./resize.ts";
+import { isMainShuttingDown, lostNetworkReason } from "./shared-network.ts";
+import { mayStartNow } from "./start-order.ts";
 import {
   readExitInfoOperation,
   postStartOperation,
@@ -39,8 +41,6 @@ import {
   type TaskRun,
   taskResourceKey,
 } from "./types.ts";
-import { endAttemptOnExit } from "./container-exit.ts";
-import { otherWriterReason, withImageVolumes } from "./image-volumes.ts";
 
 export type TaskPlan = {
   readonly run?: TaskRun;

@@ -1,10 +1,10 @@
 // Decides what the listening sockets of a container mean: whether its task is ready, and which ports are reported as
 // open or closed. A task is never stopped for a closed port, and once it is ready it stays so. Has no side effects.
 
-import { formatPorts, sortedPorts } from "#core/facts/services/served-ports.ts";
-import { formatRoundedDuration } from "#core/facts/services/rollouts.ts";
-import type { TaskAssignment } from "#core/model/assignments.ts";
 import { deepEqual } from "#core/base/canonical.ts";
+import { formatRoundedDuration } from "#core/facts/services/rollouts.ts";
+import { formatPorts, sortedPorts } from "#core/facts/services/served-ports.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { PortReport } from "#core/model/records.ts";
 import { OPTIONAL_PORTS_WAIT_MS } from "#core/model/services/service-spec.ts";
 import { isLoopback, type ListeningSocket } from "../host/listening.ts";

@@ -2,8 +2,8 @@
 
 import { formatBytes } from "#core/base/format-bytes.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { isProgram } from "#core/model/services/program.ts";
 import type { TaskStatus } from "#core/model/records.ts";
+import { isProgram } from "#core/model/services/program.ts";
 import type { DownloadProgress } from "#ports/container-engine.ts";
 import type { DescribePortOwner, ObservedContainer } from "./types.ts";
 

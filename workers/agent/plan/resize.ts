@@ -3,8 +3,8 @@
 // limits Docker refused. Has no side effects.
 
 import { canonicalJson } from "#core/base/canonical.ts";
-import type { ResourceSpec } from "#core/model/services/service-spec.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { ResourceSpec } from "#core/model/services/service-spec.ts";
 import { advanceRun } from "./transitions.ts";
 import { type Operation, type Outcome, type ObservedContainer, type TaskRun, taskResourceKey } from "./types.ts";
 

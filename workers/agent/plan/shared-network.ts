@@ -2,9 +2,9 @@
 // container. The agent looks it up locally, so a sidecar can join a restarted main container without the coordinator's
 // help. Also finds containers that have lost their network. Has no side effects.
 
+import { asId } from "#core/base/ids.ts";
 import { mountSharedWithSidecars } from "#core/facts/services/sidecars.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { asId } from "#core/base/ids.ts";
 import { isUp, type ObservedContainer, type PlanInput } from "./types.ts";
 
 /** Every container has the address that it was created with in this label. */

@@ -1,8 +1,8 @@
 // Builds the operations on a task's containers for the planner (plan-task.ts). Operations with the same
 // `resourceKey` run one at a time, and each `pool` has its own concurrency limit.
 
-import { stopTimeoutMs } from "#core/model/functions/function.ts";
 import type { TaskId } from "#core/base/ids.ts";
+import { stopTimeoutMs } from "#core/model/functions/function.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 import { type Operation, type ObservedContainer, taskResourceKey } from "./types.ts";
 

@@ -4,10 +4,10 @@
 // attempts, and `exhausted` means that no attempt follows. Has no side effects.
 
 import type { TaskFailureCause } from "#contract/base/constants.ts";
-import type { TaskId } from "#core/base/ids.ts";
-import type { TaskState, TaskStatus, DataCheck } from "#core/model/records.ts";
-import type { TaskAssignment } from "#core/model/assignments.ts";
 import { stateRank } from "#core/assignments/merge-status.ts";
+import type { TaskId } from "#core/base/ids.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { TaskState, TaskStatus, DataCheck } from "#core/model/records.ts";
 import { decideRetry, MAX_RETRY_TIMESTAMPS } from "./restart.ts";
 import type { TaskRun } from "./types.ts";
 

@@ -3,9 +3,9 @@
 
 import type { TaskFailureCause } from "#contract/base/constants.ts";
 import type { TaskId } from "#core/base/ids.ts";
+import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus, DataCheck } from "#core/model/records.ts";
 import type { HealthSpec, Hook, ResourceSpec } from "#core/model/services/service-spec.ts";
-import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
 import type {
   ContainerRequest,
   DownloadProgress,

@@ -5,8 +5,8 @@
 import type { Mount } from "#core/model/services/mounts.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 import type { ContainerRequest } from "#ports/container-engine.ts";
-import holderScript from "./holder.sh" with { type: "text" };
 import { HOLDER_LABEL } from "../host/program-names.ts";
+import holderScript from "./holder.sh" with { type: "text" };
 
 /** The named pipes between holder.sh and supervisor.sh. */
 export const PIPE_NAMES = ["stop", "exit"];

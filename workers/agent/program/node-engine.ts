@@ -3,9 +3,9 @@
 
 import { isProgram } from "#core/model/services/program.ts";
 import type { EngineContainer, ExecSession, TaskDriver } from "#ports/container-engine.ts";
+import { FunctionEngine } from "../engine/function-engine.ts";
 import { isHolder } from "../host/program-names.ts";
 import { SystemdDriver, type SystemdDriverContext } from "./systemd-driver.ts";
-import { FunctionEngine } from "../engine/function-engine.ts";
 
 type Call<Name extends keyof TaskDriver> = Parameters<TaskDriver[Name]>;
 

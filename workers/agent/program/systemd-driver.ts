@@ -21,6 +21,7 @@ import { RESOLV_CONF } from "../engine/create-body.ts";
 import { DockerEngine } from "../engine/docker-engine.ts";
 import { findLibraries, giveEmptyVolumesToUser } from "../engine/function-engine.ts";
 import { EngineHttp } from "../engine/http-client.ts";
+import { unitNames } from "../host/program-names.ts";
 import type { RunHostCommand } from "../os/run-command.ts";
 import endScript from "./end.sh" with { type: "text" };
 import { startSession } from "./exec-session.ts";
@@ -40,7 +41,6 @@ import {
 } from "./units.ts";
 import { ensureStackUser } from "./users.ts";
 import { writeWarning } from "./write-warning.ts";
-import { unitNames } from "../host/program-names.ts";
 
 /** The first version that knows all settings of the sandbox. */
 const MIN_SYSTEMD_VERSION = 248;

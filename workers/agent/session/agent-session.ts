@@ -5,9 +5,9 @@
 
 import { deepEqual } from "#core/base/canonical.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import type { AssignmentsDelta } from "#core/model/assignments.ts";
 import { type Epoch, heartbeatIntervalMsOf, LEASE_MS, scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { TaskStatus } from "#core/model/records.ts";
-import type { AssignmentsDelta } from "#core/model/assignments.ts";
 import {
   type AgentFrame,
   type CoordinatorFrame,
@@ -20,11 +20,11 @@ import {
   type Welcome,
 } from "#core/protocol/frames.ts";
 import type { Timer } from "#ports/clock.ts";
-import { joinRoutesParts } from "../state/routes-parts.ts";
 import { ConfigFetcher } from "../state/config-fetcher.ts";
+import { joinRoutesParts } from "../state/routes-parts.ts";
 import { checkHandshakeToken } from "./check-token.ts";
-import { StateReporter } from "./state-reporter.ts";
 import { type AgentStream, hasCoordinator, type OpenSession, type SharedSessionState } from "./shared.ts";
+import { StateReporter } from "./state-reporter.ts";
 import { checkVoteToken } from "./witness.ts";
 
 /**

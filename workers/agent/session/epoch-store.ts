@@ -3,8 +3,8 @@
 // contains the stored epoch. The new epoch is saved to disk before the agent follows that coordinator's instructions. A
 // coordinator with old data therefore cannot take over the node.
 
-import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
 import type { AgentDisk } from "../os/disk.ts";
 import { readState } from "../state/read-state.ts";
 

@@ -4,8 +4,8 @@
 // an agent restart but not a reboot. A task that must never run twice also has a task lease, and is stopped when that
 // lease expires.
 
-import { type DocumentVersion, compareDocumentVersions } from "#core/model/nodes/document-version.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import { type DocumentVersion, compareDocumentVersions } from "#core/model/nodes/document-version.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { AgentDisk } from "../os/disk.ts";

@@ -7,9 +7,9 @@ import type { AgentFrame, CoordinatorFrame, RefuseFrame, Welcome } from "#core/p
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { Verifier } from "#ports/signer.ts";
+import type { AssignmentStore } from "../state/assignment-store.ts";
 import type { ImagePushStore } from "../state/image-push-store.ts";
 import type { RoutesStore } from "../state/routes-store.ts";
-import type { AssignmentStore } from "../state/assignment-store.ts";
 import type { EpochStore } from "./epoch-store.ts";
 import type { IssuerKeys, CoordinatorClock } from "./issuer.ts";
 import type { LeaseStore } from "./lease-store.ts";

@@ -3,9 +3,9 @@
 // connection and keeps the request until the program runs again. So waking needs neither the coordinator, nor Docker,
 // nor a change of the firewall rules. The coordinator is told afterwards.
 
-import type { TaskAssignment } from "#core/model/assignments.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import type { ServiceId } from "#core/base/ids.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { Routes } from "#core/model/network/routes.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";

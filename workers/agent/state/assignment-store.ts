@@ -2,9 +2,9 @@
 // coordinator) and a generation (a change counter). Changes arrive as deltas, which are applied in version order and
 // written to disk before the agent acts on them. Registry logins are kept on tmpfs only.
 
-import type { DocumentVersion } from "#core/model/nodes/document-version.ts";
+import { taskSectionKey } from "#core/assignments/assignments.ts";
 import { asId, type TaskId } from "#core/base/ids.ts";
-import type { TaskStatus } from "#core/model/records.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import type {
   LoginsAssignment,
   NodeAssignment,
@@ -12,8 +12,8 @@ import type {
   Assignments,
   AssignmentsDelta,
 } from "#core/model/assignments.ts";
-import { SerialQueue } from "#core/base/serial-queue.ts";
-import { taskSectionKey } from "#core/assignments/assignments.ts";
+import type { DocumentVersion } from "#core/model/nodes/document-version.ts";
+import type { TaskStatus } from "#core/model/records.ts";
 import type { AgentDisk } from "../os/disk.ts";
 import { readState } from "./read-state.ts";
 import { applyDelta } from "./sections.ts";

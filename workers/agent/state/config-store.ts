@@ -2,12 +2,12 @@
 // gets a separate file for each combination of owner and mode. Operations run one at a time, so that nothing is deleted
 // while it is in use.
 
-import { usedConfigIds } from "#core/facts/services/used-configs.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { decodeFolder, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
-import type { ConfigMount, FolderMount } from "#core/model/services/mounts.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import { usedConfigIds } from "#core/facts/services/used-configs.ts";
 import type { TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
+import type { ConfigMount, FolderMount } from "#core/model/services/mounts.ts";
+import { decodeFolder, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
 import type { Hasher } from "#ports/hasher.ts";
 import type { AgentDisk } from "../os/disk.ts";
 import type { FilePermissions } from "../os/write-folder.ts";

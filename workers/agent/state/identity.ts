@@ -2,13 +2,13 @@
 // its old state is deleted before anything reads it.
 
 import type { Log } from "#ports/log.ts";
-import type { NodeConfig } from "./config.ts";
+import { ARCHIVE_DIRECTORY } from "../logs/archive-files.ts";
+import type { AgentDisk } from "../os/disk.ts";
 import { CONFIG_DIRECTORY } from "./config-store.ts";
-import { SECRET_DIRECTORY } from "./secret-store.ts";
+import type { NodeConfig } from "./config.ts";
 import { IMAGE_PUSHES_FILE } from "./image-push-store.ts";
 import { ROUTES_FILE } from "./routes-store.ts";
-import type { AgentDisk } from "../os/disk.ts";
-import { ARCHIVE_DIRECTORY } from "../logs/archive-files.ts";
+import { SECRET_DIRECTORY } from "./secret-store.ts";
 
 const IDENTITY_FILE = "identity.json";
 /** The state files that belong to one node of one cluster. */

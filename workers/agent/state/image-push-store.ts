@@ -2,8 +2,8 @@
 // this, so that one stack's newer image does not affect the images of the same name in other stacks.
 
 import { reasonOf } from "#core/base/errors.ts";
-import type { ImagePush } from "#core/model/services/image.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import type { ImagePush } from "#core/model/services/image.ts";
 import type { Log } from "#ports/log.ts";
 import type { AgentDisk } from "../os/disk.ts";
 

@@ -2,9 +2,9 @@
 // to disk before they are applied, so that a reboot never restores outdated routes. Sections whose name starts with
 // "secret/" are kept on tmpfs only.
 
-import type { DocumentVersion } from "#core/model/nodes/document-version.ts";
-import { isSecretSection, type Routes, type RoutesDelta } from "#core/model/network/routes.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import { isSecretSection, type Routes, type RoutesDelta } from "#core/model/network/routes.ts";
+import type { DocumentVersion } from "#core/model/nodes/document-version.ts";
 import type { Hasher } from "#ports/hasher.ts";
 import type { AgentDisk } from "../os/disk.ts";
 import type { ApplyResult } from "./assignment-store.ts";

@@ -3,10 +3,10 @@
 // Operations run one at a time, so that nothing is deleted while it is in use.
 
 import { DavitError } from "#core/base/errors.ts";
-import type { SecretMount } from "#core/model/services/mounts.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
 import { type SecretUse, secretValueIdsOf } from "#core/model/access/secret.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { SecretMount } from "#core/model/services/mounts.ts";
 import type { AgentDisk } from "../os/disk.ts";
 
 /** A directory inside both the agent's state directory and its tmpfs directory. */

@@ -3,8 +3,8 @@
 // each time the agent connects to Docker, and at regular intervals.
 
 import { usedConfigIds } from "#core/facts/services/used-configs.ts";
-import type { TaskAssignment } from "#core/model/assignments.ts";
 import { secretValueIdsOf } from "#core/model/access/secret.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import { storedFoldersOf } from "#core/model/volumes/stored-folder.ts";
 import type { ContainerEngine, EngineContainer, EngineEvent } from "#ports/container-engine.ts";
 import type {

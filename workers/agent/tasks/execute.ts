@@ -3,9 +3,11 @@
 
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { TaskId } from "#core/base/ids.ts";
-import { isClusterImage } from "#core/model/services/image.ts";
-import type { LoginsAssignment, VolumeAssignment } from "#core/model/assignments.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { registryOf } from "#core/model/access/registry-key.ts";
+import type { LoginsAssignment, VolumeAssignment } from "#core/model/assignments.ts";
+import type { DataCheck } from "#core/model/records.ts";
+import { isClusterImage } from "#core/model/services/image.ts";
 import type { Clock } from "#ports/clock.ts";
 import {
   type ContainerEngine,
@@ -16,17 +18,15 @@ import {
 } from "#ports/container-engine.ts";
 import type { ConnectionCounter, ContainerNetwork } from "#ports/node-network.ts";
 import { findBridgeMismatch } from "../engine/bridge-options.ts";
-import { splitReference } from "../engine/image-reference.ts";
 import { RESOLV_CONF } from "../engine/create-body.ts";
+import { splitReference } from "../engine/image-reference.ts";
 import { readLastLogLines } from "../engine/run-command.ts";
+import { BRIDGE, type ImageInspection, type Operation, type Outcome } from "../plan/types.ts";
 import type { ConfigStore } from "../state/config-store.ts";
 import type { SecretStore } from "../state/secret-store.ts";
-import { BRIDGE, type ImageInspection, type Operation, type Outcome } from "../plan/types.ts";
 import type { EngineView } from "./engine-view.ts";
 import { runPostStart, runPreStop } from "./hooks.ts";
-import { registryOf } from "#core/model/access/registry-key.ts";
 import type { SlowDownloads } from "./slow-downloads.ts";
-import type { DataCheck } from "#core/model/records.ts";
 
 /**
  * The large folders that tasks on this node mount. Each is stored like an image, and identified by an image reference.

@@ -1,8 +1,8 @@
 // Delays the removal of a container until its log is saved. Saving runs in the background, so it delays no other
 // operation of the task. If saving fails or takes too long, the container is removed anyway.
 
-import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
 import type { Clock } from "#ports/clock.ts";
 import { EngineError } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";

@@ -4,13 +4,13 @@
 import type { IncomingHttpHeaders } from "node:http2";
 import { unescape } from "node:querystring";
 import { reasonOf } from "#core/base/errors.ts";
+import { describeCommand } from "#core/base/program-name.ts";
 import type { HealthSpec, ProbeKind, ProbeOf } from "#core/model/services/service-spec.ts";
 import { type Clock, MAX_TIMEOUT_MS } from "#ports/clock.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
 import { describeCommandFailure, MAX_OUTPUT_BYTES, runCommand } from "../engine/run-command.ts";
 import type { ProbeTarget } from "../plan/types.ts";
 import type { ProbeResult, ProbeRunner } from "./prober.ts";
-import { describeCommand } from "#core/base/program-name.ts";
 
 /** Creates the runner that executes probes from this node. A result's `output` describes the failure. */
 export function createProbeRunner(engine: ContainerEngine, clock: Clock): ProbeRunner {

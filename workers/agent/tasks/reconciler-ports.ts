@@ -1,6 +1,5 @@
 // Defines what the agent needs to run tasks: its identity, and its dependencies (ports).
 
-import type { DescribePortOwner, Pool } from "../plan/types.ts";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
 import type { TaskOwner } from "#core/model/volumes/data-history.ts";
 import type { Clock } from "#ports/clock.ts";
@@ -8,10 +7,11 @@ import type { ContainerEngine } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import type { ConnectionCounter, ContainerNetwork } from "#ports/node-network.ts";
 import type { Watchdog } from "../fence/task-fence.ts";
-import type { LogStore } from "./log-saver.ts";
-import type { FetchImage, StoredFolders } from "./execute.ts";
-import type { SentFilesStore } from "../volumes/sent-files/sent-files-store.ts";
+import type { DescribePortOwner, Pool } from "../plan/types.ts";
 import type { DataWatch } from "../volumes/data-watch.ts";
+import type { SentFilesStore } from "../volumes/sent-files/sent-files-store.ts";
+import type { FetchImage, StoredFolders } from "./execute.ts";
+import type { LogStore } from "./log-saver.ts";
 
 export type ConcurrencyLimits = Readonly<Record<Pool, number>>;
 

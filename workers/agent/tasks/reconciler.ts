@@ -5,16 +5,12 @@
 
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { TaskId } from "#core/base/ids.ts";
-import type { TaskStatus, DataCheck } from "#core/model/records.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { TaskStatus, DataCheck } from "#core/model/records.ts";
 import type { Timer } from "#ports/clock.ts";
 import type { ContainerRequest } from "#ports/container-engine.ts";
 import type { NetworkState } from "#ports/node-network.ts";
 import type { TaskFence } from "../fence/task-fence.ts";
-import type { ConfigStore } from "../state/config-store.ts";
-import type { AssignmentStore } from "../state/assignment-store.ts";
-import type { SecretStore } from "../state/secret-store.ts";
-import type { RunStore } from "../state/run-store.ts";
 import { imageInspectionAfterFailedPull, applyOutcome } from "../plan/outcome.ts";
 import { planAgent } from "../plan/plan-agent.ts";
 import { leaseWaitReason } from "../plan/plan-lease.ts";
@@ -30,14 +26,18 @@ import {
   type DescribePortOwner,
   type TaskRun,
 } from "../plan/types.ts";
+import type { AssignmentStore } from "../state/assignment-store.ts";
+import type { ConfigStore } from "../state/config-store.ts";
+import type { RunStore } from "../state/run-store.ts";
+import type { SecretStore } from "../state/secret-store.ts";
 import type { EngineView } from "./engine-view.ts";
 import { execute, writeSentFiles } from "./execute.ts";
 import { LogSaver } from "./log-saver.ts";
 import type { PortWatcher } from "./port-watcher.ts";
 import type { Prober } from "./prober.ts";
+import type { AgentIdentity, ReconcilerPorts } from "./reconciler-ports.ts";
 import { SlowDownloads } from "./slow-downloads.ts";
 import { StatusRecorder } from "./status-recorder.ts";
-import type { AgentIdentity, ReconcilerPorts } from "./reconciler-ports.ts";
 
 export type ReconcilerContext = AgentIdentity & ReconcilerPorts & ReconcilerParts;
 

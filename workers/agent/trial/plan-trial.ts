@@ -3,8 +3,8 @@
 
 import { plainPath } from "#core/facts/volumes/host-folders.ts";
 import { localDataOf } from "#core/facts/volumes/task-data.ts";
-import { addedCapabilities } from "#core/model/services/capabilities.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import { addedCapabilities } from "#core/model/services/capabilities.ts";
 import { isProgram } from "#core/model/services/program.ts";
 import type { ContainerSpec, Mount, RuntimeOptions } from "#core/model/services/service-spec.ts";
 

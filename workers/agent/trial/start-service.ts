@@ -1,8 +1,8 @@
 // Starts one service on the restored files of a backup, reports what that has shown, and removes the container. The
 // live task is the model, because the node has its image, secrets and configs, and knows how much memory it needs.
 
-import type { TaskAssignment } from "#core/model/assignments.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { StartOutcome } from "#core/protocol/verify-calls.ts";
 import type { EngineContainer } from "#ports/container-engine.ts";
 import type { EngineVolumes } from "#ports/engine-volumes.ts";

@@ -2,9 +2,9 @@
 // the program has used the restored files: a database whose dumps were restored just sets up an empty folder.
 
 import type { EngineVolumes } from "#ports/engine-volumes.ts";
-import { walk } from "../volumes/base/walk.ts";
 import { programError, runProgram } from "../volumes/base/program.ts";
 import { availableSpace, usedSpace } from "../volumes/base/space.ts";
+import { walk } from "../volumes/base/walk.ts";
 import type { Substitute } from "./plan-trial.ts";
 
 export async function createSubstitute(

@@ -7,9 +7,9 @@
 import type { Stats } from "node:fs";
 import { readdir, stat } from "node:fs/promises";
 import { posix } from "node:path";
+import type { TaskId } from "#core/base/ids.ts";
 import { localDataOf } from "#core/facts/volumes/task-data.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import type { TaskId } from "#core/base/ids.ts";
 import type { DataCheck } from "#core/model/records.ts";
 import type { Clock } from "#ports/clock.ts";
 import { type EngineVolumes, isInDockerFolder } from "#ports/engine-volumes.ts";

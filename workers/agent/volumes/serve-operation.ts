@@ -7,6 +7,7 @@ import { UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
 import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
 import type { VolumeOperationName, VolumeOperationOutcome } from "#core/protocol/volume-operations.ts";
 import type { PassOptions } from "#core/protocol/volume-transfer-calls.ts";
+import { createBackupOperations } from "./backup/operations.ts";
 import {
   type OperationContext,
   PeerConnectionError,
@@ -14,9 +15,8 @@ import {
   type VolumeOperation,
 } from "./base/operation.ts";
 import { observePrograms, writeWithBackpressure } from "./base/program.ts";
-import { createBackupOperations } from "./backup/operations.ts";
-import { TRANSFER_OPERATIONS } from "./transfer/operations.ts";
 import { holdMoment } from "./moment/held-moments.ts";
+import { TRANSFER_OPERATIONS } from "./transfer/operations.ts";
 
 const FRAME_BYTES = 256 * 1024;
 

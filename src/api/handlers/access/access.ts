@@ -1,19 +1,19 @@
 // Handles the API endpoints for user tokens and registry logins, and builds their views (the JSON form in responses).
 
 import { issueUserToken } from "#auth/user-tokens.ts";
-import type { CommandContext } from "#core/commands/base/command.ts";
-import { ifUnchanged } from "#core/commands/base/if-match.ts";
-import { putRegistryLogin, parseRegistryHost, removeRegistryLogin } from "#core/commands/access/registries.ts";
-import { createToken, resolveToken, revokeToken } from "#core/commands/access/tokens.ts";
+import type { RegistryView, TokenView } from "#contract/access/access.ts";
+import type * as contract from "#contract/access/access.ts";
 import { compareBy } from "#core/base/compare.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
-import type { UserToken } from "#core/model/records.ts";
-import type { RegistryView, TokenView } from "#contract/access/access.ts";
+import { putRegistryLogin, parseRegistryHost, removeRegistryLogin } from "#core/commands/access/registries.ts";
+import { createToken, resolveToken, revokeToken } from "#core/commands/access/tokens.ts";
+import type { CommandContext } from "#core/commands/base/command.ts";
+import { ifUnchanged } from "#core/commands/base/if-match.ts";
 import type { RegistryLogin } from "#core/model/access/registry-login.ts";
+import type { UserToken } from "#core/model/records.ts";
 import { findCluster, type State } from "#core/model/world.ts";
 import { type Handlers, mutate } from "../../server/bind.ts";
-import type * as contract from "#contract/access/access.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { toIsoTime } from "../../views/base/view-helpers.ts";
 

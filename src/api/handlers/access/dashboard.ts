@@ -2,17 +2,17 @@
 
 import { createHash, randomBytes } from "node:crypto";
 import type * as contract from "#contract/access/dashboard.ts";
-import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { createInvitation } from "#core/commands/access/dashboard-logins.ts";
 import { disableDashboard, enableDashboard } from "#core/commands/access/dashboard.ts";
 import { dashboardOf } from "#core/facts/access/dashboard.ts";
+import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import { certificateName } from "#core/model/network/ingress.ts";
-import { optionalField } from "#core/base/optional-field.ts";
-import { tokenView } from "./access.ts";
 import type { Backend } from "../../backend/backend.ts";
 import { type Handlers, mutate } from "../../server/bind.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { toIsoTime } from "../../views/base/view-helpers.ts";
+import { tokenView } from "./access.ts";
 
 const INVITATION_SECRET_BYTES = 24;
 

@@ -1,20 +1,20 @@
 // Handles the API endpoints for secrets and builds their views. Values are sealed (encrypted) here, before any command
 // sees them, and are never returned.
 
-import type { IncomingSecret } from "#core/commands/checks/check-secrets.ts";
-import { type ValidationError, validationError, throwIfInvalid } from "#core/commands/checks/validation-error.ts";
+import type { SecretView } from "#contract/access/secrets.ts";
+import type * as contract from "#contract/access/secrets.ts";
+import { optionalField } from "#core/base/optional-field.ts";
+import { findSecretByName } from "#core/commands/access/secret-values.ts";
+import { putSecret, removeSecret } from "#core/commands/access/secrets.ts";
 import { ifUnchanged } from "#core/commands/base/if-match.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
-import { servicesUsingSecret, volumesUsingSecret } from "#core/facts/access/secret-users.ts";
-import { putSecret, removeSecret } from "#core/commands/access/secrets.ts";
-import { findSecretByName } from "#core/commands/access/secret-values.ts";
+import type { IncomingSecret } from "#core/commands/checks/check-secrets.ts";
+import { type ValidationError, validationError, throwIfInvalid } from "#core/commands/checks/validation-error.ts";
 import { secretsWithRetained } from "#core/facts/access/retained-secrets.ts";
-import { optionalField } from "#core/base/optional-field.ts";
+import { servicesUsingSecret, volumesUsingSecret } from "#core/facts/access/secret-users.ts";
 import { type Secret, secretValueProblem } from "#core/model/access/secret.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import type { State } from "#core/model/world.ts";
-import type { SecretView } from "#contract/access/secrets.ts";
-import type * as contract from "#contract/access/secrets.ts";
 import type { Backend } from "../../backend/backend.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";

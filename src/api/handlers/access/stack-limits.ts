@@ -3,10 +3,10 @@
 
 import { confinementOfScopes, stackOfScopes } from "#auth/roles.ts";
 import type * as contract from "#contract/access/limits.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { checkLimitScope, limitSettingsOf, setLimits, sizeOfScope } from "#core/commands/access/limits.ts";
 import { hasConfinedWriter } from "#core/facts/access/confined-stacks.ts";
 import { LIMIT_NAMES, limitOf } from "#core/model/access/limits.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import { matchesStack, otherStackError } from "#core/model/services/stack-name.ts";
 import { type Handlers, mutate } from "../../server/bind.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";

@@ -1,27 +1,27 @@
 // Handles the API endpoints about the coordinator itself: health, version, backup, audit log, events, and the progress
 // stream that CLI commands wait on.
 
-import packageJson from "../../../../package.json" with { type: "json" };
 import { confinementOfScopes } from "#auth/roles.ts";
-import { resolveService } from "#core/commands/base/resolve.ts";
+import type { AuditView, EventView, ProgressView, VersionView } from "#contract/cluster/system.ts";
+import type * as contract from "#contract/cluster/system.ts";
 import { parseDurationMs } from "#core/base/duration.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { isId } from "#core/base/ids.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { resolveService } from "#core/commands/base/resolve.ts";
 import type { AuditEntry, DavitEvent } from "#core/model/records.ts";
-import type { AuditView, EventView, ProgressView, VersionView } from "#contract/cluster/system.ts";
 import { findCluster } from "#core/model/world.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import packageJson from "../../../../package.json" with { type: "json" };
 import type { EventPage } from "../../backend/backend.ts";
 import { type Handlers, writeAuditEntry } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
+import type { ApiDependencies } from "../../server/dependencies.ts";
 import { problemResponse } from "../../server/errors.ts";
 import { waitForAbort, type EventSink, eventStream } from "../../server/event-stream.ts";
-import type { ApiDependencies } from "../../server/dependencies.ts";
+import { toIsoTime } from "../../views/base/view-helpers.ts";
 import { progressView } from "../../views/services/progress.ts";
 import { RoutePropagation } from "../../views/services/route-propagation.ts";
-import type * as contract from "#contract/cluster/system.ts";
-import { toIsoTime } from "../../views/base/view-helpers.ts";
 
 /** Number of past events that are read at once while a client catches up. */
 const EVENT_PAGE_SIZE = 500;

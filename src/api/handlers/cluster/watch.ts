@@ -3,17 +3,17 @@
 // compared once for all watchers. Only the list of problems is filtered, for tokens that are limited to a stack.
 // Without watchers, nothing runs and no state is kept.
 
+import type * as contract from "#contract/cluster/watch.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { UsageView } from "#contract/monitoring/usage.ts";
-import type * as contract from "#contract/cluster/watch.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import { Loop } from "#ports/loop.ts";
 import type { Handlers } from "../../server/bind.ts";
+import type { ApiDependencies } from "../../server/dependencies.ts";
 import { waitForAbort, type EventSink, eventStream } from "../../server/event-stream.ts";
 import { certificateViews } from "../../views/network/certificate-views.ts";
-import type { ApiDependencies } from "../../server/dependencies.ts";
-import { rolloutViews } from "../services/rollouts.ts";
 import { clusterViews, isProblemVisible, allowedStackOf, problemsOf } from "../monitoring/status.ts";
+import { rolloutViews } from "../services/rollouts.ts";
 
 /** Changes within this time are sent together. */
 const BATCH_DELAY_MS = 250;

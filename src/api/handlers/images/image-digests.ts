@@ -2,13 +2,13 @@
 // have the network access and the CA certificates for pulling images. The coordinator may lack both.
 
 import type { ImageCheckView } from "#contract/services/images.ts";
-import type { Command, DigestLookup, DigestSource } from "#core/commands/base/command.ts";
-import { shouldResolveTag, runningDigest } from "#core/commands/images/image-digests.ts";
-import { currentVersion } from "#core/facts/services/current-version.ts";
-import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import type { Command, DigestLookup, DigestSource } from "#core/commands/base/command.ts";
+import { shouldResolveTag, runningDigest } from "#core/commands/images/image-digests.ts";
+import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
+import { currentVersion } from "#core/facts/services/current-version.ts";
 import type { ResolveImageResponse } from "#core/protocol/image-calls.ts";
 import type { Backend } from "../../backend/backend.ts";
 

@@ -4,13 +4,13 @@
 import { posix } from "node:path";
 import type { UnmountedVolumeView } from "#contract/services/images.ts";
 import { runningContainersByService } from "#core/facts/services/running-containers.ts";
-import { nodeSupports } from "#core/model/features.ts";
-import type { Backend } from "../../backend/backend.ts";
 import { isPlacedOtherwise } from "#core/facts/volumes/host-folders.ts";
 import { tyingImagePaths } from "#core/facts/volumes/image-volumes.ts";
 import { dataOf } from "#core/facts/volumes/task-data.ts";
-import type { State } from "#core/model/world.ts";
+import { nodeSupports } from "#core/model/features.ts";
 import type { Service } from "#core/model/records.ts";
+import type { State } from "#core/model/world.ts";
+import type { Backend } from "../../backend/backend.ts";
 
 /** Examines one running container of each service. Leaves out services whose node does not answer. */
 export async function unmountedVolumes(backend: Backend, stack: string): Promise<readonly UnmountedVolumeView[]> {

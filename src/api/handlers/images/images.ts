@@ -4,21 +4,21 @@
 import { confinementOfScopes, isAllowed } from "#auth/roles.ts";
 import type { ImageView } from "#contract/services/images.ts";
 import type * as contract from "#contract/services/images.ts";
+import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { validateStackName } from "#core/commands/checks/check-spec.ts";
 import { throwIfInvalid } from "#core/commands/checks/validation-error.ts";
 import { addImage, imageUserFinder, removeImage } from "#core/commands/images/images.ts";
-import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
 import { blobsOf, type ImageBlob, MAX_IMAGE_BYTES, type StoredImage, totalBytes } from "#core/model/services/image.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import { hasAllBlobs, readImageContent } from "#images/config.ts";
 import { type ByteStream, decompressed, withIdleTimeout } from "#images/streams.ts";
 import type { Backend } from "../../backend/backend.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
+import { toIsoTime } from "../../views/base/view-helpers.ts";
 import { checkImages } from "./image-digests.ts";
 import { unmountedVolumes } from "./image-volumes.ts";
-import { toIsoTime } from "../../views/base/view-helpers.ts";
 
 /** An upload that sends no data for this long is aborted, so that a retry can resume it. */
 const UPLOAD_IDLE_TIMEOUT_MS = 30_000;

@@ -3,6 +3,8 @@
 
 import { isAllowed, stackOfScopes } from "#auth/roles.ts";
 import type { LogNote } from "#contract/services/tasks.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { isLost, isOfflineEdgeNode } from "#core/facts/nodes/nodes.ts";
 import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import {
@@ -15,12 +17,10 @@ import {
   selectLogs,
   toNodeLog,
 } from "#core/logs/select-logs.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import type { Node } from "#core/model/records.ts";
+import { answerWithin } from "../../backend/answer-within.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
-import { answerWithin } from "../../backend/answer-within.ts";
 
 /**
  * How long the logs of other nodes wait for an edge node. It counts as ready for a while after its link has failed. The

@@ -1,5 +1,7 @@
 // Sends new lines of the selected tasks as they are written, including those of tasks and attempts that start later.
 
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import {
   currentLogOf,
   isCurrentTask,
@@ -8,8 +10,6 @@ import {
   type NodeLog,
   selectedTaskLogs,
 } from "#core/logs/select-logs.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import { waitForAbort } from "../../server/event-stream.ts";

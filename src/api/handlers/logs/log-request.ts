@@ -2,9 +2,9 @@
 // a node and filter it on the coordinator.
 
 import type { LogLine, LogNote, LogQuery } from "#contract/services/tasks.ts";
+import { asId } from "#core/base/ids.ts";
 import { isInTimeRange, toLogTime } from "#core/logs/line-filter.ts";
 import type { NodeLog } from "#core/logs/select-logs.ts";
-import { asId } from "#core/base/ids.ts";
 import type { Node } from "#core/model/records.ts";
 import type { LineFilter } from "#core/protocol/log-calls.ts";
 import type { LineMatcher, TaskLogLine, TaskLogOptions } from "../../backend/backend.ts";

@@ -2,11 +2,11 @@
 // new ones. An unreachable node is reported as a `note` event and does not end the stream.
 
 import type { LogQuery } from "#contract/services/tasks.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
 import { compilePattern, toLogTime } from "#core/logs/line-filter.ts";
 import { type LogSelection, selectedTaskLogs } from "#core/logs/select-logs.ts";
-import { DavitError } from "#core/base/errors.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { eventStream } from "../../server/event-stream.ts";

@@ -2,11 +2,11 @@
 // coordinator merges them. Older agents cannot filter, so the coordinator filters their lines.
 
 import type { LogLine } from "#contract/services/tasks.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { toLogTime } from "#core/logs/line-filter.ts";
 import { limitToLast, mergeByTime, mergeLogs } from "#core/logs/merge-lines.ts";
 import { type NodeLog, toNodeLog } from "#core/logs/select-logs.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import type { Node } from "#core/model/records.ts";
 import { logKey, type ReadLogsMessage } from "#core/protocol/log-calls.ts";
 import type { FoundLogs } from "./find-logs.ts";

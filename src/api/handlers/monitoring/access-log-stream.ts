@@ -1,15 +1,15 @@
 // Streams the access log of a service's ingress routes, merged from all nodes that serve them. Without `follow` the lines are sorted by
 // time; with it they are sent as they arrive. An unreachable node is reported as a `note` event.
 
-import { isOfflineEdgeNode, nodesAroundTasks } from "#core/facts/nodes/nodes.ts";
+import type { LogQuery } from "#contract/services/tasks.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import { isOfflineEdgeNode, nodesAroundTasks } from "#core/facts/nodes/nodes.ts";
 import type { Node, Service } from "#core/model/records.ts";
 import { versionKey } from "#core/model/world.ts";
 import type { TaskLogLine } from "../../backend/backend.ts";
 import type { Actor } from "../../server/context.ts";
-import { type EventSink, eventStream } from "../../server/event-stream.ts";
-import type { LogQuery } from "#contract/services/tasks.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
+import { type EventSink, eventStream } from "../../server/event-stream.ts";
 
 /**
  * Buffer limit for slow clients, the same as for task logs: nodes read logs from disk faster than a client may receive

@@ -2,16 +2,16 @@
 // when a service's routes are recreated; Prometheus treats that as a counter reset. Pure.
 
 import { engineDownCondition } from "#core/facts/nodes/nodes.ts";
-import { CONDITION_NAMES } from "#core/model/nodes/node-conditions.ts";
 import { serviceNameOf, taskName } from "#core/facts/services/tasks.ts";
 import type { TrafficStats } from "#core/model/network/traffic-stats.ts";
+import { CONDITION_NAMES } from "#core/model/nodes/node-conditions.ts";
 import type { World } from "#core/model/world.ts";
 import { assignedTasksInReading } from "#core/usage/reading.ts";
+import type { NodeReading } from "../../backend/usage-backend.ts";
+import { toIsoTime } from "../../views/base/view-helpers.ts";
+import { volumeBackupView } from "../../views/volumes/backup-views.ts";
 import { type NodeStatsResult, ingressStatsView } from "./ingress-stats.ts";
 import { headerLines, type MetricType, sampleLine } from "./prometheus-text.ts";
-import { toIsoTime } from "../../views/base/view-helpers.ts";
-import type { NodeReading } from "../../backend/usage-backend.ts";
-import { volumeBackupView } from "../../views/volumes/backup-views.ts";
 
 type MetricFamily = {
   readonly name: string;

@@ -3,18 +3,18 @@
 
 import { randomBytes } from "node:crypto";
 import type * as contract from "#contract/monitoring/notifications.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import {
   addNotificationChannel,
   findNotificationChannel,
   removeNotificationChannel,
 } from "#core/commands/cluster/notification-channels.ts";
-import { DavitError } from "#core/base/errors.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import { checkAddress } from "#core/notifications/address.ts";
 import { type Handlers, mutate } from "../../server/bind.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
-import { allowedStackOf } from "./status.ts";
 import { toIsoTime } from "../../views/base/view-helpers.ts";
+import { allowedStackOf } from "./status.ts";
 
 /** The Standard Webhooks specification allows 24 to 64 bytes. */
 const SIGNING_KEY_BYTES = 32;

@@ -2,33 +2,33 @@
 // background loops). A token that is limited to a stack sees only that stack's problems. Also handles the request that
 // dismisses the warnings left after the coordinator was restored from a backup.
 
-import packageJson from "../../../../package.json" with { type: "json" };
 import type * as contract from "#contract/monitoring/status.ts";
 import { dismissRestoreWarnings } from "#core/commands/cluster/restore.ts";
 import { withAdminNotes } from "#core/confinement/hidden-texts.ts";
 import { currentVersion } from "#core/facts/services/current-version.ts";
 import { failedTaskOfRollback } from "#core/facts/services/failed-update.ts";
 import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
+import { addDataHostCommand } from "#core/facts/volumes/add-again.ts";
+import { matchesStack } from "#core/model/services/stack-name.ts";
 import { findCluster, versionKey } from "#core/model/world.ts";
 import { causingNodeOf } from "#core/problems/causing-node.ts";
+import { pushShortfallBytes } from "#core/problems/coordinator.ts";
 import { type ClusterViews, findProblems } from "#core/problems/find-problems.ts";
 import { placementProblems } from "#core/problems/placement.ts";
 import { groupMissing } from "#core/problems/restore.ts";
-import { addDataHostCommand } from "#core/facts/volumes/add-again.ts";
+import packageJson from "../../../../package.json" with { type: "json" };
 import { type Handlers, mutate } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
+import type { ApiDependencies, ViewDependencies } from "../../server/dependencies.ts";
+import { taskView } from "../../views/base/task-views.ts";
 import { recoveryOptionsOf, taskUnavailableVolumeHint } from "../../views/diagnosis/data-hint.ts";
 import { certificateViews } from "../../views/network/certificate-views.ts";
-import { visibleGrantViews } from "../access/grants.ts";
-import { jobViews } from "../../views/services/job-views.ts";
-import type { ApiDependencies, ViewDependencies } from "../../server/dependencies.ts";
 import { nodeViews } from "../../views/nodes/node-views.ts";
+import { jobViews } from "../../views/services/job-views.ts";
 import { serviceViews } from "../../views/services/service-views.ts";
-import { taskView } from "../../views/base/task-views.ts";
 import { volumeDeletionViews } from "../../views/volumes/volume-views.ts";
 import { volumeViews } from "../../views/volumes/volume-views.ts";
-import { matchesStack } from "#core/model/services/stack-name.ts";
-import { pushShortfallBytes } from "#core/problems/coordinator.ts";
+import { visibleGrantViews } from "../access/grants.ts";
 
 export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return {

@@ -1,14 +1,14 @@
 // Handles the API endpoints for traffic statistics, metrics and access logs.
 
+import type * as contract from "#contract/network/ingress.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
 import { findProblems } from "#core/problems/find-problems.ts";
-import { accessLogStream } from "./access-log-stream.ts";
 import type { Handlers } from "../../server/bind.ts";
+import type { ApiDependencies } from "../../server/dependencies.ts";
+import { accessLogStream } from "./access-log-stream.ts";
 import { healthMetricLines } from "./health-metrics.ts";
 import { collectTrafficStats, ingressStatsView } from "./ingress-stats.ts";
 import { renderMetrics } from "./metrics.ts";
-import type * as contract from "#contract/network/ingress.ts";
-import type { ApiDependencies } from "../../server/dependencies.ts";
 import { clusterViews, isProblemVisible, allowedStackOf } from "./status.ts";
 
 export function trafficHandlers(deps: ApiDependencies) {

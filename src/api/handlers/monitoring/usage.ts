@@ -1,8 +1,8 @@
 // Handles the API endpoints for current and past resource usage.
 
 import type * as contract from "#contract/monitoring/usage.ts";
-import { findByNameOrId, resolveService } from "#core/commands/base/resolve.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { findByNameOrId, resolveService } from "#core/commands/base/resolve.ts";
 import type { State } from "#core/model/world.ts";
 import { CLUSTER_SERIES_KEY } from "#core/usage/history.ts";
 import type { Handlers } from "../../server/bind.ts";

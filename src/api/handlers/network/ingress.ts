@@ -1,26 +1,26 @@
 // Handles the API endpoints for ingress routes, maintenance pages and certificates, and builds their views.
 
-import * as commands from "#core/commands/network/certificates.ts";
-import { setMaintenance } from "#core/commands/services/maintenance.ts";
-import type { Command } from "#core/commands/base/command.ts";
+import type { CertificateView, IngressRouteView } from "#contract/network/ingress.ts";
+import type * as contract from "#contract/network/ingress.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import type { IfMatch } from "#core/commands/base/change-set.ts";
+import type { Command } from "#core/commands/base/command.ts";
 import { ifUnchanged } from "#core/commands/base/if-match.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
 import { setTrustedProxies } from "#core/commands/cluster/cluster-settings.ts";
+import * as commands from "#core/commands/network/certificates.ts";
+import { setMaintenance } from "#core/commands/services/maintenance.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { Certificate } from "#core/model/network/certificate.ts";
-import { DavitError } from "#core/base/errors.ts";
-import type { CertificateView, IngressRouteView } from "#contract/network/ingress.ts";
 import { certificateName, optionsOf, type TrustedProxies } from "#core/model/network/ingress.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import type { World } from "#core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
+import type { ApiDependencies } from "../../server/dependencies.ts";
+import { unservedRoutes } from "../../views/diagnosis/unserved-routes.ts";
 import { certificateState, certificateView, certificateViews } from "../../views/network/certificate-views.ts";
 import { waitForRoutes } from "../../views/services/route-propagation.ts";
-import type * as contract from "#contract/network/ingress.ts";
-import type { ApiDependencies } from "../../server/dependencies.ts";
 import { serviceView, summarizeService, tasksByService } from "../../views/services/service-views.ts";
-import { unservedRoutes } from "../../views/diagnosis/unserved-routes.ts";
 import { trafficHandlers } from "../monitoring/traffic.ts";
 
 export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract> {

@@ -1,9 +1,9 @@
 // Handles the API endpoints for networks and builds their views.
 
 import type * as contract from "#contract/network/networks.ts";
-import { createNetwork, removeNetwork } from "#core/commands/network/networks.ts";
-import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { findByNameOrId } from "#core/commands/base/resolve.ts";
+import { createNetwork, removeNetwork } from "#core/commands/network/networks.ts";
 import type { Network } from "#core/model/records.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";

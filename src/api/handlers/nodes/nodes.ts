@@ -1,22 +1,25 @@
 // Handles the API endpoints for nodes.
 
-import { checkRecordVersion } from "#core/commands/base/change-set.ts";
-import { ifUnchanged } from "#core/commands/base/if-match.ts";
-import { openInvitationsOf, revokeInvitation } from "#core/commands/nodes/invitations.ts";
-import { cancelHostCleanup, confirmDead, confirmUnknownHostDead, updateNode } from "#core/commands/nodes/nodes.ts";
-import { findByNameOrId } from "#core/commands/base/resolve.ts";
-import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
+import type { JoinProgress, NodeView } from "#contract/nodes/nodes.ts";
+import type * as contract from "#contract/nodes/nodes.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { invariant } from "#core/base/invariant.ts";
+import { checkRecordVersion } from "#core/commands/base/change-set.ts";
+import { ifUnchanged } from "#core/commands/base/if-match.ts";
+import { findByNameOrId } from "#core/commands/base/resolve.ts";
+import { requestEdgeUpgrade } from "#core/commands/nodes/edge-upgrades.ts";
+import { openInvitationsOf, revokeInvitation } from "#core/commands/nodes/invitations.ts";
+import { cancelHostCleanup, confirmDead, confirmUnknownHostDead, updateNode } from "#core/commands/nodes/nodes.ts";
+import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
 import type { RemovedNode } from "#core/model/nodes/host-leftovers.ts";
-import type { JoinProgress, NodeView } from "#contract/nodes/nodes.ts";
 import type { Node } from "#core/model/records.ts";
 import { type Handlers, mutate, writeAuditEntry } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
+import type { ApiDependencies } from "../../server/dependencies.ts";
 import { asDavitError, problemOf } from "../../server/errors.ts";
 import { type EventSink, eventStream } from "../../server/event-stream.ts";
-import type { ApiDependencies } from "../../server/dependencies.ts";
-import type * as contract from "#contract/nodes/nodes.ts";
+import { compareTasks, taskView } from "../../views/base/task-views.ts";
+import { toIsoTime } from "../../views/base/view-helpers.ts";
 import {
   joiningHostView,
   nodeViews,
@@ -24,9 +27,6 @@ import {
   removedNodeView,
   toNodeView,
 } from "../../views/nodes/node-views.ts";
-import { compareTasks, taskView } from "../../views/base/task-views.ts";
-import { toIsoTime } from "../../views/base/view-helpers.ts";
-import { requestEdgeUpgrade } from "#core/commands/nodes/edge-upgrades.ts";
 import { defaultAcceptedRisk, prepareDeletionCheck } from "../volumes/deletion-guard.ts";
 
 export function nodeHandlers(deps: ApiDependencies): Handlers<typeof contract> {

@@ -2,10 +2,10 @@
 
 import { isAllowed } from "#auth/roles.ts";
 import type * as contract from "#contract/services/configs.ts";
-import { putConfig, removeConfig, servicesUsingConfig } from "#core/commands/services/configs.ts";
-import { findByNameOrId } from "#core/commands/base/resolve.ts";
-import { type NamedConfig, namedConfigsOf } from "#core/model/services/named-config.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { findByNameOrId } from "#core/commands/base/resolve.ts";
+import { putConfig, removeConfig, servicesUsingConfig } from "#core/commands/services/configs.ts";
+import { type NamedConfig, namedConfigsOf } from "#core/model/services/named-config.ts";
 import type { State } from "#core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";

@@ -1,8 +1,8 @@
 // Gives a deployment the ports that are in use now. Nodes report theirs only twice a minute, and whoever moves from
 // Docker Compose deploys right after stopping the old containers.
 
-import type { Command, CommandContext } from "#core/commands/base/command.ts";
 import { DavitError } from "#core/base/errors.ts";
+import type { Command, CommandContext } from "#core/commands/base/command.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import type { Backend } from "../../backend/backend.ts";
 

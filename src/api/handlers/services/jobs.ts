@@ -1,18 +1,18 @@
 // Handles the API endpoints for jobs and their runs.
 
-import { cancelJobRuns, resolveJob, runJob, setJobSuspended } from "#core/commands/services/jobs.ts";
-import { runsOf } from "#core/facts/services/jobs.ts";
+import type { JobView } from "#contract/services/jobs.ts";
+import type * as contract from "#contract/services/jobs.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { cancelJobRuns, resolveJob, runJob, setJobSuspended } from "#core/commands/services/jobs.ts";
+import { runsOf } from "#core/facts/services/jobs.ts";
 import type { Service } from "#core/model/records.ts";
-import type { JobView } from "#contract/services/jobs.ts";
 import type { World } from "#core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
-import { isHistoryQuery, type LogSubject, logStream, lookUpOrFallback } from "../logs/log-stream.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
-import type * as contract from "#contract/services/jobs.ts";
 import { jobViews, jobView, jobDetailView } from "../../views/services/job-views.ts";
+import { isHistoryQuery, type LogSubject, logStream, lookUpOrFallback } from "../logs/log-stream.ts";
 
 export function jobHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

@@ -2,12 +2,12 @@
 // until a node has prepared the container, attaches to it, and removes the service when the connection closes.
 
 import { Duplex } from "node:stream";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { nodesWithoutOneOffSupport, removeOneOffs } from "#core/commands/stacks/one-off.ts";
 import { isOnLostNode } from "#core/facts/services/tasks.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { runKey } from "#core/model/services/job.ts";
 import type { Service, Task } from "#core/model/records.ts";
+import { runKey } from "#core/model/services/job.ts";
 import type { World } from "#core/model/world.ts";
 import { encodeExecFrame, encodeExecError, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
 import { mutate } from "../../server/bind.ts";

@@ -1,24 +1,24 @@
 // Handles the API endpoints for rollouts, and builds the views of rollouts and of a service's version history.
 
+import type { RolloutDetailView, RolloutView, VersionHistoryView } from "#contract/services/rollouts.ts";
+import type * as contract from "#contract/services/rollouts.ts";
+import { optionalField } from "#core/base/optional-field.ts";
+import { resolveService } from "#core/commands/base/resolve.ts";
 import { describeDigestChange } from "#core/commands/images/image-digests.ts";
 import { describeSpecChange } from "#core/commands/services/describe-change.ts";
-import { resolveService } from "#core/commands/base/resolve.ts";
 import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "#core/commands/services/rollouts.ts";
-import { versionsOf } from "#core/facts/services/versions.ts";
-import { rollbackWarnings } from "#core/facts/stacks/rollback-warnings.ts";
 import { specOf } from "#core/facts/services/current-version.ts";
 import { supersedeCauseOf, isInProgress, phaseOf } from "#core/facts/services/rollouts.ts";
-import { optionalField } from "#core/base/optional-field.ts";
+import { versionsOf } from "#core/facts/services/versions.ts";
+import { removedNeedOf } from "#core/facts/stacks/removed-needs.ts";
+import { rollbackWarnings } from "#core/facts/stacks/rollback-warnings.ts";
 import type { Service, ServiceVersion } from "#core/model/records.ts";
-import type { RolloutDetailView, RolloutView, VersionHistoryView } from "#contract/services/rollouts.ts";
 import type { Rollout } from "#core/model/services/rollout.ts";
 import type { State, World } from "#core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
-import type * as contract from "#contract/services/rollouts.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
-import { serviceView, summarizeService } from "../../views/services/service-views.ts";
 import { toIsoTime } from "../../views/base/view-helpers.ts";
-import { removedNeedOf } from "#core/facts/stacks/removed-needs.ts";
+import { serviceView, summarizeService } from "../../views/services/service-views.ts";
 
 export function rolloutHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

@@ -1,11 +1,12 @@
 // Handles the API endpoints for services.
 
-import { specOf } from "#core/facts/services/current-version.ts";
+import { isAllowed } from "#auth/roles.ts";
+import type { ServiceRequest, ServiceView } from "#contract/services/services.ts";
+import type * as contract from "#contract/services/services.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import type { Command } from "#core/commands/base/command.ts";
-import { deployOneService } from "#core/commands/stacks/deploy-one-service.ts";
-import type { DeployResult } from "#core/commands/stacks/deploy-stack.ts";
-import { withLifetime } from "#core/commands/stacks/previews.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
+import { editedFileWarnings } from "#core/commands/checks/check-edited-files.ts";
 import {
   removeService,
   restartService,
@@ -14,24 +15,21 @@ import {
   updateService,
   alreadyBackNote,
 } from "#core/commands/services/services.ts";
-import { editedFileWarnings } from "#core/commands/checks/check-edited-files.ts";
-import { rollbackWarnings } from "#core/facts/stacks/rollback-warnings.ts";
-import { keptReplicaDataWarnings } from "#core/commands/volumes/kept-volumes.ts";
 import { startService, stopService } from "#core/commands/services/stop-start.ts";
+import { deployOneService } from "#core/commands/stacks/deploy-one-service.ts";
+import type { DeployResult } from "#core/commands/stacks/deploy-stack.ts";
+import { withLifetime } from "#core/commands/stacks/previews.ts";
+import { keptReplicaDataWarnings } from "#core/commands/volumes/kept-volumes.ts";
+import { specOf } from "#core/facts/services/current-version.ts";
 import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
-import type { ServiceRequest, ServiceView } from "#contract/services/services.ts";
-import { optionalField } from "#core/base/optional-field.ts";
+import { rollbackWarnings } from "#core/facts/stacks/rollback-warnings.ts";
 import type { Service } from "#core/model/records.ts";
-import { isAllowed } from "#auth/roles.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
-import { redactService } from "../../views/services/redact.ts";
-import { explainView } from "../../views/services/explain.ts";
-import { withImageDigests } from "../images/image-digests.ts";
-import { logStream } from "../logs/log-stream.ts";
-import { withCurrentListeners } from "./current-listeners.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
-import type * as contract from "#contract/services/services.ts";
+import { compareTasks, taskView } from "../../views/base/task-views.ts";
+import { explainView } from "../../views/services/explain.ts";
+import { redactService } from "../../views/services/redact.ts";
 import {
   endpointsView,
   serviceDetailView,
@@ -40,7 +38,9 @@ import {
   summarizeService,
   tasksOf,
 } from "../../views/services/service-views.ts";
-import { compareTasks, taskView } from "../../views/base/task-views.ts";
+import { withImageDigests } from "../images/image-digests.ts";
+import { logStream } from "../logs/log-stream.ts";
+import { withCurrentListeners } from "./current-listeners.ts";
 
 export function serviceHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return { ...readHandlers(deps), ...writeHandlers(deps), ...wholeSpecHandlers(deps) };

@@ -1,33 +1,33 @@
 // Handles the API endpoints for stacks and builds their views. A stack's view is aggregated from the views of its
 // services.
 
-import type { IfMatch } from "#core/commands/base/change-set.ts";
-import { unchanged } from "#core/commands/base/command.ts";
-import { deployPartOfStack, deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
-import { ifStackUnchanged, stackIndex } from "#core/commands/base/if-match.ts";
-import { recordedProjectOf, withProject } from "#core/commands/stacks/record-project.ts";
-import { hasAssets } from "#core/commands/stacks/previous-files.ts";
-import { optionalField } from "#core/base/optional-field.ts";
-import { hasAllBlobs } from "#images/config.ts";
-import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
-import { type Lifetime, previewExpiries, withLifetime } from "#core/commands/stacks/previews.ts";
-import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
-import { DavitError } from "#core/base/errors.ts";
-import type { RolloutState } from "#core/model/services/rollout.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { DeployView, StackView } from "#contract/services/stacks.ts";
-import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type * as contract from "#contract/services/stacks.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
+import type { IfMatch } from "#core/commands/base/change-set.ts";
+import { unchanged } from "#core/commands/base/command.ts";
+import { ifStackUnchanged, stackIndex } from "#core/commands/base/if-match.ts";
+import { deployPartOfStack, deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { type Lifetime, previewExpiries, withLifetime } from "#core/commands/stacks/previews.ts";
+import { hasAssets } from "#core/commands/stacks/previous-files.ts";
+import { recordedProjectOf, withProject } from "#core/commands/stacks/record-project.ts";
+import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
+import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
+import type { RolloutState } from "#core/model/services/rollout.ts";
+import { hasAllBlobs } from "#images/config.ts";
+import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
-import { withImageDigests } from "../images/image-digests.ts";
-import { encryptSecrets } from "../access/secrets.ts";
-import { serviceViews } from "../../views/services/service-views.ts";
-import { compareTasks, taskView } from "../../views/base/task-views.ts";
-import { withCurrentListeners } from "./current-listeners.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
+import { compareTasks, taskView } from "../../views/base/task-views.ts";
 import { toIsoTime } from "../../views/base/view-helpers.ts";
-import { checkNotInUse, findExistingData, withExistingData } from "../volumes/existing-data.ts";
+import { serviceViews } from "../../views/services/service-views.ts";
 import { withUpdateOrders } from "../../views/services/update-orders.ts";
+import { encryptSecrets } from "../access/secrets.ts";
+import { withImageDigests } from "../images/image-digests.ts";
+import { checkNotInUse, findExistingData, withExistingData } from "../volumes/existing-data.ts";
+import { withCurrentListeners } from "./current-listeners.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

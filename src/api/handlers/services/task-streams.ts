@@ -3,21 +3,21 @@
 // that `davit run` starts.
 
 import type * as contract from "#contract/services/task-streams.ts";
-import { createOneOff, createOneOffFromTemplate } from "#core/commands/stacks/one-off.ts";
-import { resolveService, resolveTask } from "#core/commands/base/resolve.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { resolveService, resolveTask } from "#core/commands/base/resolve.ts";
+import { createOneOff, createOneOffFromTemplate } from "#core/commands/stacks/one-off.ts";
 import { isProgram } from "#core/model/services/program.ts";
 import type { HostStreamExit } from "#core/protocol/agent-api.ts";
 import { encodeExecError, encodeExecFrame, EXEC_FRAME, type ExecFrame } from "#core/protocol/exec-frames.ts";
 import { type Handlers, requireStackAccess, writeAuditEntry } from "../../server/bind.ts";
 import type { Actor, ApiContext } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
-import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
 import { OneOffTemplates } from "../../server/one-off-templates.ts";
-import { openOneOff } from "./one-off.ts";
-import { encryptSecrets } from "../access/secrets.ts";
 import { taskView } from "../../views/base/task-views.ts";
+import { encryptSecrets } from "../access/secrets.ts";
+import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
+import { openOneOff } from "./one-off.ts";
 
 export function taskStreamHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

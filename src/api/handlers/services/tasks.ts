@@ -1,20 +1,20 @@
 // Handles the API endpoints for tasks.
 
-import { nodesWithoutOneOffSupport } from "#core/commands/stacks/one-off.ts";
-import { rebalance } from "#core/commands/services/rebalance.ts";
-import { findByNameOrId, resolveService, resolveTask } from "#core/commands/base/resolve.ts";
-import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
+import type * as contract from "#contract/services/tasks.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { programOf } from "#core/base/program-name.ts";
+import { findByNameOrId, resolveService, resolveTask } from "#core/commands/base/resolve.ts";
+import { rebalance } from "#core/commands/services/rebalance.ts";
+import { nodesWithoutOneOffSupport } from "#core/commands/stacks/one-off.ts";
+import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
 import type { Task } from "#core/model/records.ts";
 import type { TaskExecOptions } from "../../backend/backend.ts";
 import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "../../server/bind.ts";
-import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
-import { isHistoryQuery, logStream, lookUpOrFallback } from "../logs/log-stream.ts";
-import type * as contract from "#contract/services/tasks.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
-import { programOf } from "#core/base/program-name.ts";
 import { taskView, compareTasks } from "../../views/base/task-views.ts";
+import { isHistoryQuery, logStream, lookUpOrFallback } from "../logs/log-stream.ts";
+import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
 
 function describeExec(argv: readonly string[], node = "no node"): string {
   return `runs ${programOf(argv) ?? "a command"} on ${node}`;

@@ -2,9 +2,9 @@
 // node that has just failed still counts as ready for some seconds. The records are read again in the commit.
 
 import type { AcceptedRisk, VolumeSizeView } from "#contract/volumes/volumes.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { createdNodesOf, dataNodesOf } from "#core/facts/volumes/copies.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { State, World } from "#core/model/world.ts";
 import { checkDeletion, copiesAtRisk, type Deletion } from "#core/volumes/check-deletion.ts";

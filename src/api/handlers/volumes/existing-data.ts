@@ -2,20 +2,20 @@
 // Docker Compose. Their services get that data, instead of starting empty on another node.
 
 import { confinementOfScopes } from "#auth/roles.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { keptDataWarning } from "#core/commands/volumes/kept-volumes.ts";
+import { pinOf } from "#core/facts/volumes/copies.ts";
 import { volumeExists } from "#core/facts/volumes/removed-volumes.ts";
 import { uncopyableReason } from "#core/facts/volumes/volume-transfers.ts";
+import { stateAfter } from "#core/model/draft-state.ts";
 import type { Node } from "#core/model/records.ts";
 import type { VolumeSpec } from "#core/model/services/service-spec.ts";
-import type { Actor } from "../../server/context.ts";
-import { answerWithin } from "../../backend/answer-within.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
-import type { ApiDependencies } from "../../server/dependencies.ts";
-import { observe } from "#core/volumes/observe.ts";
-import { pinOf } from "#core/facts/volumes/copies.ts";
 import { putPin } from "#core/volumes/copy-list.ts";
-import { stateAfter } from "#core/model/draft-state.ts";
+import { observe } from "#core/volumes/observe.ts";
+import { answerWithin } from "../../backend/answer-within.ts";
+import type { Actor } from "../../server/context.ts";
+import type { ApiDependencies } from "../../server/dependencies.ts";
 
 /** For a node without whose answer the deployment goes on. */
 const ANSWER_TIMEOUT_MS = 3_000;

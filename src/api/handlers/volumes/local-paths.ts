@@ -1,24 +1,24 @@
 // Tells `davit deploy` what has become of the local files and folders that a stack mounts.
 
+import { confinementOfScopes } from "#auth/roles.ts";
 import type * as contract from "#contract/volumes/volumes.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { unchanged } from "#core/commands/base/command.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import { resolveDataSource } from "#core/commands/volumes/volume-transfers.ts";
 import { confinedPatternsOf } from "#core/facts/access/confined-stacks.ts";
 import { specOf } from "#core/facts/services/current-version.ts";
-import { DavitError } from "#core/base/errors.ts";
-import { supports, nodeSupports } from "#core/model/features.ts";
-import { optionalField } from "#core/base/optional-field.ts";
-import { isStackName } from "#core/model/services/stack-name.ts";
-import type { Volume } from "#core/model/records.ts";
-import type { State } from "#core/model/world.ts";
-import { type Handlers, requireStackAccess } from "../../server/bind.ts";
-import type { ApiDependencies } from "../../server/dependencies.ts";
-import { matchesStack } from "#core/model/services/stack-name.ts";
-import { confinementOfScopes } from "#auth/roles.ts";
 import { nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 import { currentEditOf, isConfiguration } from "#core/facts/volumes/sent-files.ts";
+import { supports, nodeSupports } from "#core/model/features.ts";
+import type { Volume } from "#core/model/records.ts";
+import { isStackName } from "#core/model/services/stack-name.ts";
+import { matchesStack } from "#core/model/services/stack-name.ts";
+import type { State } from "#core/model/world.ts";
 import { withFirstDigest, listSentFiles } from "#core/volumes/sent-listing.ts";
+import { type Handlers, requireStackAccess } from "../../server/bind.ts";
+import type { ApiDependencies } from "../../server/dependencies.ts";
 
 const FIRST_DOCKER_WITH_SUBPATHS = 26;
 

@@ -3,21 +3,6 @@
 import { isAllowed } from "#auth/roles.ts";
 import type * as contract from "#contract/volumes/backups.ts";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "#contract/volumes/backups.ts";
-import type { Command } from "#core/commands/base/command.ts";
-import type { IfMatch } from "#core/commands/base/change-set.ts";
-import { resolveBackupSource } from "#core/commands/backups/backup-sources.ts";
-import { chooseReaderNode } from "#core/commands/backups/due-backups.ts";
-import { ifUnchanged } from "#core/commands/base/if-match.ts";
-import { findByNameOrId } from "#core/commands/base/resolve.ts";
-import {
-  backUpVolume,
-  cancelRestore,
-  withLastUsedBackupSettings,
-  type RestoreInput,
-  restoreNewVolume,
-  restoreVolume,
-  verifyBackup,
-} from "#core/commands/backups/volume-backups.ts";
 import {
   isRepositoryMissing,
   isSameSnapshot,
@@ -28,6 +13,21 @@ import {
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { resolveBackupSource } from "#core/commands/backups/backup-sources.ts";
+import { chooseReaderNode } from "#core/commands/backups/due-backups.ts";
+import {
+  backUpVolume,
+  cancelRestore,
+  withLastUsedBackupSettings,
+  type RestoreInput,
+  restoreNewVolume,
+  restoreVolume,
+  verifyBackup,
+} from "#core/commands/backups/volume-backups.ts";
+import type { IfMatch } from "#core/commands/base/change-set.ts";
+import type { Command } from "#core/commands/base/command.ts";
+import { ifUnchanged } from "#core/commands/base/if-match.ts";
+import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import type { Node, Volume } from "#core/model/records.ts";
 import type { BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
 import type { State, World } from "#core/model/world.ts";

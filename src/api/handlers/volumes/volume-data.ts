@@ -1,10 +1,15 @@
 // Handles the API endpoints that export, import and move the data of a volume. Data travels as a tar archive of any
 // size and is streamed to keep memory use low.
 
+import type * as contract from "#contract/volumes/volumes.ts";
+import { DavitError, isNoSpaceError, kindOf, reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import { recordEmptiedVolume } from "#core/commands/backups/backup-results.ts";
+import { checkRecordVersion, type IfMatch } from "#core/commands/base/change-set.ts";
 import { type Command, eventOf, outcomeOf } from "#core/commands/base/command.ts";
 import { ifUnchanged } from "#core/commands/base/if-match.ts";
-import { checkRecordVersion, type IfMatch } from "#core/commands/base/change-set.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
+import { oldCopiesOnTarget, oldCopyError, withOldCopyDeleted } from "#core/commands/volumes/move-space.ts";
 import {
   resolveDataSource,
   type ImportInput,
@@ -13,25 +18,20 @@ import {
   moveVolume,
   startedTransfers,
 } from "#core/commands/volumes/volume-transfers.ts";
-import { oldCopiesOnTarget, oldCopyError, withOldCopyDeleted } from "#core/commands/volumes/move-space.ts";
 import { nodeName } from "#core/facts/nodes/nodes.ts";
 import { checkDeletesOnlyCurrentData, checkNoOtherData } from "#core/facts/volumes/volume-replicas.ts";
 import { checkNotPaused, checkNoRestore, NO_SPACE_REASON } from "#core/facts/volumes/volume-transfers.ts";
-import { DavitError, isNoSpaceError, kindOf, reasonOf } from "#core/base/errors.ts";
-import type { NodeId } from "#core/base/ids.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { State, World } from "#core/model/world.ts";
 import { type ArchiveContents, validateTarStream } from "#core/protocol/tar-validation.ts";
 import type { DeletePreviousOptions } from "#core/protocol/volume-transfer-calls.ts";
-import type * as contract from "#contract/volumes/volumes.ts";
 import type { Backend } from "../../backend/backend.ts";
 import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import type { OpenStream } from "../../server/open-streams.ts";
 import { volumeView } from "../../views/volumes/volume-views.ts";
-import { recordEmptiedVolume } from "#core/commands/backups/backup-results.ts";
 import { prepareDeletionCheck, withCheck } from "./deletion-guard.ts";
 
 type VolumeLocation = Pick<ImportInput, "ref" | "node">;

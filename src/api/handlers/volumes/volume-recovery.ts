@@ -2,28 +2,28 @@
 // `use` switches to the outdated copy on a node. `forget` lets the services continue without the data.
 
 import type * as contract from "#contract/volumes/volumes.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { IfMatch } from "#core/commands/base/change-set.ts";
 import { ifUnchanged } from "#core/commands/base/if-match.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
+import { cancelWaitingDeletions, waitingDeletionsOf } from "#core/commands/volumes/delayed-deletions.ts";
 import { planEmptyStart } from "#core/commands/volumes/empty-start.ts";
 import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
 import { nodeWithStaleData, useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
-import { nodeSupports } from "#core/model/features.ts";
-import { volumesToSwitch } from "#core/volumes/volume-groups.ts";
 import { importVolume, resolveImportTarget } from "#core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
 import { nodeName } from "#core/facts/nodes/nodes.ts";
 import { primaryNodeOf, volumeReplicaOf } from "#core/facts/volumes/volume-replicas.ts";
 import { transferOf } from "#core/facts/volumes/volume-transfers.ts";
-import { DavitError } from "#core/base/errors.ts";
+import { nodeSupports } from "#core/model/features.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { State, World } from "#core/model/world.ts";
 import { lostReplicaVolumes } from "#core/volume-history/reconcile-inventories.ts";
+import { volumesToSwitch } from "#core/volumes/volume-groups.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { switchesWithField, volumeView } from "../../views/volumes/volume-views.ts";
-import { cancelWaitingDeletions, waitingDeletionsOf } from "#core/commands/volumes/delayed-deletions.ts";
 
 export function recoveryHandlers(deps: ApiDependencies) {
   const { backend } = deps;

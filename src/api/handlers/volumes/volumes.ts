@@ -1,18 +1,18 @@
 // Handles the API endpoints for volumes.
 
+import type * as contract from "#contract/volumes/volumes.ts";
 import { ifUnchanged } from "#core/commands/base/if-match.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
 import { copyRisks } from "#core/volumes/data-risk.ts";
-import type * as contract from "#contract/volumes/volumes.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
+import { volumeDeletionViews, volumeSizes, volumeView, volumeViews } from "../../views/volumes/volume-views.ts";
 import { dataFacts, defaultAcceptedRisk, prepareDeletionCheck, withCheck } from "./deletion-guard.ts";
+import { localPathHandlers } from "./local-paths.ts";
 import { volumeDataHandlers } from "./volume-data.ts";
 import { recoveryHandlers } from "./volume-recovery.ts";
-import { volumeDeletionViews, volumeSizes, volumeView, volumeViews } from "../../views/volumes/volume-views.ts";
-import { localPathHandlers } from "./local-paths.ts";
 
 export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

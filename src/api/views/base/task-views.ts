@@ -1,5 +1,8 @@
 // Builds the API's views of tasks. A view combines the task's assignment with the status that its agent reported.
 
+import type { TaskView } from "#contract/services/tasks.ts";
+import { compareText } from "#core/base/compare.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { engineDownCondition, isLost, nodesWithOutdatedRoutes } from "#core/facts/nodes/nodes.ts";
 import {
   failureCauseOf,
@@ -9,10 +12,7 @@ import {
   displayStateOf,
   taskName,
 } from "#core/facts/services/tasks.ts";
-import { compareText } from "#core/base/compare.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import type { Node, Task, TaskState, TaskStatus } from "#core/model/records.ts";
-import type { TaskView } from "#contract/services/tasks.ts";
 import { versionKey, type World } from "#core/model/world.ts";
 import { toIsoTime } from "./view-helpers.ts";
 

@@ -1,6 +1,13 @@
 // Builds the hint for a task that cannot run because its volume's data is unavailable. The task cannot move to another
 // node, so the usual hints about placement and lost nodes would mislead. Pure.
 
+import { knownBackupTime } from "#core/backups/volume-backups.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import { engineDownCondition, nodeName } from "#core/facts/nodes/nodes.ts";
+import { templateOf } from "#core/facts/services/tasks.ts";
+import { addDataHostCommand } from "#core/facts/volumes/add-again.ts";
+import { volumeBlockReason } from "#core/facts/volumes/blocked-volumes.ts";
+import { copyOn, dataNodesOf, isDataMissing, nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 import {
   folderTiesOf,
   nodeOfPin,
@@ -9,28 +16,21 @@ import {
   type FolderTie,
   folderPinsOf,
 } from "#core/facts/volumes/host-folders.ts";
+import { imageVolumePinsOf } from "#core/facts/volumes/image-volumes.ts";
 import { volumeNames } from "#core/facts/volumes/per-replica-volumes.ts";
-import { copyOn, dataNodesOf, isDataMissing, nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
-import { engineDownCondition, nodeName } from "#core/facts/nodes/nodes.ts";
-import { templateOf } from "#core/facts/services/tasks.ts";
-import { volumeBlockReason } from "#core/facts/volumes/blocked-volumes.ts";
+import { earlierDataNodesOf } from "#core/facts/volumes/removed-volumes.ts";
+import { isConfiguration } from "#core/facts/volumes/sent-files.ts";
+import { leavingAdvice, dataOf, placeOf } from "#core/facts/volumes/task-data.ts";
 import { isOnlyReplicaLeft } from "#core/facts/volumes/volume-replicas.ts";
-import type { NodeId } from "#core/base/ids.ts";
+import { servicesMounting } from "#core/facts/volumes/volume-users.ts";
 import type { Service, Task, Volume } from "#core/model/records.ts";
+import type { FolderPin } from "#core/model/volumes/volume-pin.ts";
 import type { World, State } from "#core/model/world.ts";
 import { unavailableFolders } from "#core/place/place.ts";
+import { targetNodeProblem } from "#core/place/volume-move.ts";
 import { recoveryAdvice, type RecoveryContext } from "#core/volumes/data-advice.ts";
-import { knownBackupTime } from "#core/backups/volume-backups.ts";
-import { addDataHostCommand } from "#core/facts/volumes/add-again.ts";
 import { planRecovery } from "#core/volumes/restore-node.ts";
 import { volumeView } from "../volumes/volume-views.ts";
-import { earlierDataNodesOf } from "#core/facts/volumes/removed-volumes.ts";
-import { targetNodeProblem } from "#core/place/volume-move.ts";
-import { leavingAdvice, dataOf, placeOf } from "#core/facts/volumes/task-data.ts";
-import { imageVolumePinsOf } from "#core/facts/volumes/image-volumes.ts";
-import type { FolderPin } from "#core/model/volumes/volume-pin.ts";
-import { isConfiguration } from "#core/facts/volumes/sent-files.ts";
-import { servicesMounting } from "#core/facts/volumes/volume-users.ts";
 
 /** Returns the hint for the volumes that a task mounts. */
 export function taskUnavailableVolumeHint(world: World, nowMs: number, task: Task | undefined): string | undefined {

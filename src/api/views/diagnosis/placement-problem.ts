@@ -1,9 +1,9 @@
 // Explains why no node can take a service's task, and what the user can change. Pure.
 
+import { optionalField } from "#core/base/optional-field.ts";
 import { meetsConstraint, type NodeLabel, requiredLabel } from "#core/facts/nodes/constraint.ts";
 import { currentVersion } from "#core/facts/services/current-version.ts";
 import { volumeNames } from "#core/facts/volumes/per-replica-volumes.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import type { Service, Task } from "#core/model/records.ts";
 import type { TaskTemplate } from "#core/model/services/service-spec.ts";
 import type { World } from "#core/model/world.ts";

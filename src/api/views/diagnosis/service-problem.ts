@@ -11,12 +11,12 @@ import { isRunSkipped } from "#core/model/scale.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import type { World } from "#core/model/world.ts";
 import type { ClusterUsage } from "#core/place/cluster-usage.ts";
+import { taskView } from "../base/task-views.ts";
 import { dependencyProblem } from "./dependency-problem.ts";
 import { firstTaskProblem } from "./placement-problem.ts";
 import type { ServiceProblem, ServiceSummary } from "./service-summary.ts";
 import { EXIT_CORRECTION, HEALTH_CORRECTION } from "./task-problem-rules.ts";
 import { activeTaskProblem } from "./task-problem.ts";
-import { taskView } from "../base/task-views.ts";
 import { unservedRoutes } from "./unserved-routes.ts";
 import { hasFailedUpdate } from "./update-problem.ts";
 

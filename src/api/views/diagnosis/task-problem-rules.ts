@@ -2,7 +2,6 @@
 // starting, or waiting for another task, matches no rule. Pure.
 
 import type { FailureCause } from "#contract/services/services.ts";
-import { isOnHoldFor } from "#core/facts/volumes/blocked-volumes.ts";
 import { lacksDockerChains } from "#core/facts/services/docker-errors.ts";
 import { closedPortReason } from "#core/facts/services/served-ports.ts";
 import {
@@ -19,8 +18,9 @@ import {
   isDownDuringEngineOutage,
   templateOf,
 } from "#core/facts/services/tasks.ts";
-import { isClusterImage } from "#core/model/services/image.ts";
+import { isOnHoldFor } from "#core/facts/volumes/blocked-volumes.ts";
 import type { Service, Task, TaskStatus } from "#core/model/records.ts";
+import { isClusterImage } from "#core/model/services/image.ts";
 import type { World } from "#core/model/world.ts";
 import { placementHint } from "./placement-problem.ts";
 import { hasFailedUpdate } from "./update-problem.ts";

@@ -1,15 +1,15 @@
 // Diagnoses a service from the current state of its active tasks, which are those that should run. Pure.
 
+import { optionalField } from "#core/base/optional-field.ts";
 import { engineDownCondition } from "#core/facts/nodes/nodes.ts";
 import { hasTerminated, isOnLostNode, taskName, templateOf } from "#core/facts/services/tasks.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import type { Service, Task } from "#core/model/records.ts";
 import type { World } from "#core/model/world.ts";
+import { taskView } from "../base/task-views.ts";
 import { taskUnavailableVolumeHint } from "./data-hint.ts";
 import { missingLabel } from "./placement-problem.ts";
 import type { ServiceProblem } from "./service-summary.ts";
 import { type TaskContext, mayHaveProblem, TASK_RULES, type TaskRule } from "./task-problem-rules.ts";
-import { taskView } from "../base/task-views.ts";
 import { pausedUpdateProblem, withFailedUpdateHint } from "./update-problem.ts";
 
 export function activeTaskProblem(

@@ -1,11 +1,11 @@
 // Decides whether a command goes on waiting for a task that has no node. Services and jobs share this rule.
 
+import { isRelocating } from "#core/commands/volumes/relocate-configuration.ts";
 import { nodesForTemplates } from "#core/facts/nodes/node-constraints.ts";
 import { isAnyNodeUnresponsive, isAnyWatchdogUntested } from "#core/facts/nodes/nodes.ts";
 import type { Task } from "#core/model/records.ts";
 import type { TaskTemplate } from "#core/model/services/service-spec.ts";
 import type { World } from "#core/model/world.ts";
-import { isRelocating } from "#core/commands/volumes/relocate-configuration.ts";
 
 /**
  * An unresponsive node is not lost yet, and may still run the task. A task with `onLeaseLost: "stop"` must never run

@@ -1,8 +1,8 @@
 // Finds the routes of a service that no task answers because the route's port is closed. Pure.
 
+import type { TaskId } from "#core/base/ids.ts";
 import { closedPortReason } from "#core/facts/services/served-ports.ts";
 import { isOnLostNode, taskName } from "#core/facts/services/tasks.ts";
-import type { TaskId } from "#core/base/ids.ts";
 import type { World } from "#core/model/world.ts";
 import type { ServiceSummary } from "./service-summary.ts";
 

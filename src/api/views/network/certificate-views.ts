@@ -1,9 +1,9 @@
 // Builds the views of certificates.
 
 import type { CertificateView } from "#contract/network/ingress.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { renewalAt } from "#core/ingress/plan-certificates.ts";
 import { type Certificate, listedCertificates } from "#core/model/network/certificate.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import type { ViewDependencies } from "../../server/dependencies.ts";
 import { toIsoTime } from "../base/view-helpers.ts";
 

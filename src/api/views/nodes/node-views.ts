@@ -1,30 +1,30 @@
 // Builds the API's views of nodes. A node's view combines its record, its reported status and its current measurements.
 
 import { createHash } from "node:crypto";
-import { clusterOf, isLost } from "#core/facts/nodes/nodes.ts";
-import { hasTerminated } from "#core/facts/services/tasks.ts";
-import { evaluatePeer, type PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
+import type { JoiningHostView, NodeView, PeerCheckView, RemovedNodeView } from "#contract/nodes/nodes.ts";
 import { byName } from "#core/base/compare.ts";
+import { invariant } from "#core/base/invariant.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { ownValue } from "#core/base/own-value.ts";
-import { invariant } from "#core/base/invariant.ts";
+import { clusterOf, isLost } from "#core/facts/nodes/nodes.ts";
+import { gatewaysOf, hasReached, leaseMsOf } from "#core/facts/nodes/sites.ts";
+import { hasTerminated } from "#core/facts/services/tasks.ts";
+import { nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
+import { evaluatePeer, type PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
+import { formatMeshEndpoint } from "#core/model/network/mesh-endpoint.ts";
 import type { RemovedNode } from "#core/model/nodes/host-leftovers.ts";
 import { CONDITION_NAMES, describeCondition } from "#core/model/nodes/node-conditions.ts";
-import type { JoiningHostView, NodeView, PeerCheckView, RemovedNodeView } from "#contract/nodes/nodes.ts";
 import { DEFAULT_MESH_PORT, type Node, type SshAddress, type Task } from "#core/model/records.ts";
 import type { ResourceAmounts } from "#core/model/services/service-spec.ts";
 import { type State, versionKey, type World } from "#core/model/world.ts";
 import { genericResourceCount } from "#core/place/node-usage.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "#core/plan/tasks/plan-builder.ts";
-import { gatewaysOf, hasReached, leaseMsOf } from "#core/facts/nodes/sites.ts";
-import { formatMeshEndpoint } from "#core/model/network/mesh-endpoint.ts";
 import { onlyGatewaysOf } from "#core/routes/choose-relay.ts";
 import { meshNodeOf } from "#core/routes/cluster-routes.ts";
 import type { JoiningHost, NodeSessionStatus } from "../../backend/backend.ts";
 import type { ApiDependencies, ViewDependencies } from "../../server/dependencies.ts";
 import { toIsoTime } from "../base/view-helpers.ts";
 import { keptVolumesOn } from "../volumes/volume-views.ts";
-import { nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 
 export function toNodeView(deps: ApiDependencies, node: Node): NodeView {
   const [firstView] = viewsOfNodes(deps, [node]);

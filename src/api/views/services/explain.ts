@@ -2,13 +2,13 @@
 // Pure.
 
 import type { ServiceExplainView } from "#contract/services/services.ts";
-import { specOf } from "#core/facts/services/current-version.ts";
-import { taskName } from "#core/facts/services/tasks.ts";
 import { optionalField } from "#core/base/optional-field.ts";
-import type { Node, Service } from "#core/model/records.ts";
-import type { World } from "#core/model/world.ts";
 import { renderConstraint } from "#core/facts/nodes/constraint.ts";
 import { findUnmetConstraint } from "#core/facts/nodes/node-constraints.ts";
+import { specOf } from "#core/facts/services/current-version.ts";
+import { taskName } from "#core/facts/services/tasks.ts";
+import type { Node, Service } from "#core/model/records.ts";
+import type { World } from "#core/model/world.ts";
 import { explainService } from "#core/plan/explain.ts";
 
 /**

@@ -1,15 +1,15 @@
 // Reports a job's progress to waiting CLI commands. A command that starts a run waits until the run ends. For runs that
 // start on a schedule or after other jobs, the command does not wait, and only reports when the job runs next.
 
+import type { ProgressView } from "#contract/cluster/system.ts";
 import { currentVersion } from "#core/facts/services/current-version.ts";
 import { deploymentKey, runsOf } from "#core/facts/services/jobs.ts";
 import { taskName } from "#core/facts/services/tasks.ts";
-import type { JobRun } from "#core/model/services/job.ts";
 import type { Service, Task } from "#core/model/records.ts";
-import type { ProgressView } from "#contract/cluster/system.ts";
+import type { JobRun } from "#core/model/services/job.ts";
 import type { World } from "#core/model/world.ts";
-import { mayFitSoon } from "../diagnosis/unplaced-tasks.ts";
 import { toIsoTime } from "../base/view-helpers.ts";
+import { mayFitSoon } from "../diagnosis/unplaced-tasks.ts";
 import { runView } from "./job-views.ts";
 
 export type JobProgress = Pick<ProgressView, "state" | "done" | "ok" | "message" | "desired" | "healthy" | "updated">;

@@ -1,13 +1,13 @@
 // Builds the API's views of jobs and their runs.
 
+import type { JobDetailView, JobView, RunView } from "#contract/services/jobs.ts";
+import { invariant } from "#core/base/invariant.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { currentVersion } from "#core/facts/services/current-version.ts";
 import { runsOf } from "#core/facts/services/jobs.ts";
-import { invariant } from "#core/base/invariant.ts";
-import type { JobRun } from "#core/model/services/job.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import type { Service } from "#core/model/records.ts";
+import type { JobRun } from "#core/model/services/job.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
-import type { JobDetailView, JobView, RunView } from "#contract/services/jobs.ts";
 import { versionKey, type World } from "#core/model/world.ts";
 import { toIsoTime } from "../base/view-helpers.ts";
 

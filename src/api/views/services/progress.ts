@@ -2,11 +2,11 @@
 // result includes a message that explains the wait. Pure.
 
 import type { ProgressView } from "#contract/cluster/system.ts";
+import { engineDownCondition, isOfflineEdgeNode } from "#core/facts/nodes/nodes.ts";
 import { findFailedAttempt, servicesAwaiting } from "#core/facts/services/completion.ts";
 import { currentVersion } from "#core/facts/services/current-version.ts";
 import { unmetDependency } from "#core/facts/services/dependencies.ts";
 import { failedTaskOfRollback, servicesLeftUpdated } from "#core/facts/services/failed-update.ts";
-import { engineDownCondition, isOfflineEdgeNode } from "#core/facts/nodes/nodes.ts";
 import { CLEAN_EXIT_RESTART_HINT } from "#core/facts/services/restarts.ts";
 import { isPaused } from "#core/facts/services/rollouts.ts";
 import { formatPorts } from "#core/facts/services/served-ports.ts";
@@ -27,19 +27,19 @@ import {
 } from "#core/facts/services/tasks.ts";
 import { certificateName } from "#core/model/network/ingress.ts";
 import type { Service, Task, TaskStatus } from "#core/model/records.ts";
-import type { Rollout } from "#core/model/services/rollout.ts";
 import { isRunSkipped } from "#core/model/scale.ts";
+import type { Rollout } from "#core/model/services/rollout.ts";
+import { ALL_HEALTHY, describeCount } from "#core/model/services/routine-progress.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import type { State, World } from "#core/model/world.ts";
 import { describeUnhealthy } from "#core/plan/rollout/rollout.ts";
-import { certificateState } from "../network/certificate-views.ts";
+import { compareTasks, taskView } from "../base/task-views.ts";
 import { isDataUnavailable } from "../diagnosis/data-hint.ts";
+import type { ServiceSummary } from "../diagnosis/service-summary.ts";
+import { mayFitSoon } from "../diagnosis/unplaced-tasks.ts";
+import { certificateState } from "../network/certificate-views.ts";
 import { jobProgress } from "./job-progress.ts";
 import { summarizeService } from "./service-views.ts";
-import { mayFitSoon } from "../diagnosis/unplaced-tasks.ts";
-import type { ServiceSummary } from "../diagnosis/service-summary.ts";
-import { compareTasks, taskView } from "../base/task-views.ts";
-import { ALL_HEALTHY, describeCount } from "#core/model/services/routine-progress.ts";
 
 /** After this many failed attempts, a task counts as failing persistently. */
 const PERSISTENT_FAILURE_ATTEMPTS = 3;

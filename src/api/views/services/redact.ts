@@ -5,9 +5,9 @@
 import { REDACTED_ID_PREFIX } from "#contract/base/constants.ts";
 import type { ContainerSpec, Probe } from "#contract/services/container.ts";
 import type { ServiceDetailView } from "#contract/services/services.ts";
+import { programOf } from "#core/base/program-name.ts";
 import type { IngressSpec } from "#core/model/network/ingress.ts";
 import type { Mount } from "#core/model/services/mounts.ts";
-import { programOf } from "#core/base/program-name.ts";
 import type { Hook, Labels, ServiceSpec, TaskTemplate } from "#core/model/services/service-spec.ts";
 
 /** The placeholder for a redacted value. */

@@ -3,8 +3,8 @@
 // in the sites where the service runs. Each waiting command has its own instance.
 
 import type { ProgressView } from "#contract/cluster/system.ts";
-import { nodesWithOutdatedRoutes } from "#core/facts/nodes/nodes.ts";
 import { hasHttpRoutes, type NodeDelivery, routeDelivery, awaitedRoute } from "#core/facts/network/route-delivery.ts";
+import { nodesWithOutdatedRoutes } from "#core/facts/nodes/nodes.ts";
 import type { Service } from "#core/model/records.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import type { World } from "#core/model/world.ts";

@@ -1,19 +1,5 @@
 // Builds the API's views of services. A service's view shows its desired state beside its actual state.
 
-import { currentVersion, specOf } from "#core/facts/services/current-version.ts";
-import { folderNodeNamesOf } from "#core/facts/volumes/host-folders.ts";
-import { versionsOf } from "#core/facts/services/versions.ts";
-import { runsBothVersions, phaseOf } from "#core/facts/services/rollouts.ts";
-import { isEdgeNode } from "#core/facts/nodes/sites.ts";
-import {
-  isCompleted,
-  isTaskUpToDate,
-  isHealthy,
-  isOnLostNode,
-  isUnreachableWithoutFailover,
-  isDesiredOrNotTerminated,
-  taskName,
-} from "#core/facts/services/tasks.ts";
 import type {
   EndpointsView,
   ServiceDetailView,
@@ -23,23 +9,37 @@ import type {
 } from "#contract/services/services.ts";
 import { byName, compareText } from "#core/base/compare.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { supportsAnyPlatform } from "#core/facts/nodes/constraint.ts";
+import { findUnmetConstraint } from "#core/facts/nodes/node-constraints.ts";
+import { nodeName } from "#core/facts/nodes/nodes.ts";
+import { isEdgeNode } from "#core/facts/nodes/sites.ts";
+import { currentVersion, specOf } from "#core/facts/services/current-version.ts";
+import { runsBothVersions, phaseOf } from "#core/facts/services/rollouts.ts";
+import {
+  isCompleted,
+  isTaskUpToDate,
+  isHealthy,
+  isOnLostNode,
+  isUnreachableWithoutFailover,
+  isDesiredOrNotTerminated,
+  taskName,
+} from "#core/facts/services/tasks.ts";
+import { versionsOf } from "#core/facts/services/versions.ts";
+import { folderNodeNamesOf } from "#core/facts/volumes/host-folders.ts";
+import { dataOf } from "#core/facts/volumes/task-data.ts";
 import { publishedPortsOf } from "#core/model/network/published-port.ts";
 import type { Service, ServiceVersion, Task } from "#core/model/records.ts";
-import type { Rollout } from "#core/model/services/rollout.ts";
 import { desiredReplicas, isRunSkipped } from "#core/model/scale.ts";
+import type { Rollout } from "#core/model/services/rollout.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import type { State, World } from "#core/model/world.ts";
 import { ClusterUsage } from "#core/place/cluster-usage.ts";
-import { supportsAnyPlatform } from "#core/facts/nodes/constraint.ts";
-import { findUnmetConstraint } from "#core/facts/nodes/node-constraints.ts";
 import { updateStatusOf } from "#core/plan/rollout/rollout.ts";
 import { buildServiceSection } from "#core/routes/service-routes.ts";
-import { serviceProblem } from "../diagnosis/service-problem.ts";
-import type { ServiceSummary } from "../diagnosis/service-summary.ts";
 import { compareTasks, taskView } from "../base/task-views.ts";
 import { toIsoTime } from "../base/view-helpers.ts";
-import { dataOf } from "#core/facts/volumes/task-data.ts";
-import { nodeName } from "#core/facts/nodes/nodes.ts";
+import { serviceProblem } from "../diagnosis/service-problem.ts";
+import type { ServiceSummary } from "../diagnosis/service-summary.ts";
 
 export function tasksOf(world: World, serviceId: string): readonly Task[] {
   return [...world.state.task.values()].filter((task) => task.serviceId === serviceId);

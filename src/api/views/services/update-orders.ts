@@ -2,15 +2,15 @@
 // on the state that the deployment leads to. Pure.
 
 import type { DeployStepView, UpdateOrderView } from "#contract/services/stacks.ts";
+import { byName } from "#core/base/compare.ts";
 import type { Command } from "#core/commands/base/command.ts";
+import { formatRoundedDuration } from "#core/facts/services/rollouts.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import { chosenOrderOf } from "#core/model/services/update-policy.ts";
 import { applyChanges, copyState, type World } from "#core/model/world.ts";
-import { ClusterView } from "#core/plan/view/cluster-view.ts";
 import { orderOf } from "#core/plan/rollout/order.ts";
+import { ClusterView } from "#core/plan/view/cluster-view.ts";
 import { slotOf, type ServiceSnapshot } from "#core/plan/view/service-snapshot.ts";
-import { byName } from "#core/base/compare.ts";
-import { formatRoundedDuration } from "#core/facts/services/rollouts.ts";
 
 const KILLED_EXIT_CODE = 137;
 

@@ -2,14 +2,10 @@
 
 import type { VolumeBackupView } from "#contract/volumes/backups.ts";
 import { intendedConsistencyOf } from "#core/backups/consistency.ts";
-import { backupOnOwnNode, restoredBackupOf } from "#core/backups/protection.ts";
-import { missingBackupCause } from "#core/backups/presence.ts";
-import { failureRemedy, obstacleRemedy, warningRemedy } from "#core/commands/backups/backup-remedies.ts";
-import { lacksRecoveryPassword } from "#core/commands/backups/backup-secrets.ts";
-import { describeBackupFailure } from "#core/commands/backups/earlier-backups-advice.ts";
-import { hasSameOriginAsLastBackup } from "#core/backups/kept-backups.ts";
-import { repositoryCheckFailure } from "#core/commands/backups/repository-checks.ts";
 import { hasProtectedBackups, holdsOf, lastBackupWarnings } from "#core/backups/holds.ts";
+import { hasSameOriginAsLastBackup } from "#core/backups/kept-backups.ts";
+import { missingBackupCause } from "#core/backups/presence.ts";
+import { backupOnOwnNode, restoredBackupOf } from "#core/backups/protection.ts";
 import { backupSettingsErrors } from "#core/backups/settings-errors.ts";
 import {
   backupFailureCauseOf,
@@ -18,11 +14,15 @@ import {
   repositoryOf,
 } from "#core/backups/volume-backups.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { failureRemedy, obstacleRemedy, warningRemedy } from "#core/commands/backups/backup-remedies.ts";
+import { lacksRecoveryPassword } from "#core/commands/backups/backup-secrets.ts";
+import { describeBackupFailure } from "#core/commands/backups/earlier-backups-advice.ts";
+import { repositoryCheckFailure } from "#core/commands/backups/repository-checks.ts";
+import { nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { BackupRun, VolumeBackup } from "#core/model/volumes/volume-backup.ts";
 import type { State } from "#core/model/world.ts";
 import { toIsoTime } from "../base/view-helpers.ts";
-import { nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 
 /**
  * Builds the view of a volume's backups. Returns undefined if the volume has neither backups nor a backup

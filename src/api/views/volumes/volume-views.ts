@@ -1,8 +1,16 @@
 // Builds the API views of volumes.
 
+import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "#contract/volumes/volumes.ts";
 import { deservesBackup } from "#core/backups/protection.ts";
 import { knownBackupTime } from "#core/backups/volume-backups.ts";
-import { volumeExists } from "#core/facts/volumes/removed-volumes.ts";
+import { byName, compareBy, compareText } from "#core/base/compare.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import { optionalField } from "#core/base/optional-field.ts";
+import { withSetFields } from "#core/base/set-fields.ts";
+import { deletionBlocker, pinOfCurrentData } from "#core/commands/volumes/delayed-deletions.ts";
+import { clusterOf, isNodeAway, nodeName } from "#core/facts/nodes/nodes.ts";
+import { volumeBlockReason } from "#core/facts/volumes/blocked-volumes.ts";
 import {
   copiesWith,
   holdersOf,
@@ -12,19 +20,9 @@ import {
   pinOf,
   tiedNodesOf,
 } from "#core/facts/volumes/copies.ts";
-import {
-  formerServicesOf,
-  runningTasksByVolume,
-  servicesMounting,
-  servicesWithOldTasksUsing,
-} from "#core/facts/volumes/volume-users.ts";
-import { byName, compareBy, compareText } from "#core/base/compare.ts";
-import { optionalField } from "#core/base/optional-field.ts";
-import { upgradeWaitReason } from "#core/protocol/volume-operations.ts";
-import { otherVolumesToSwitch, sameMomentOf } from "#core/volumes/volume-groups.ts";
-import { clusterOf, isNodeAway, nodeName } from "#core/facts/nodes/nodes.ts";
 import { nonTemplateVolumes, perReplicaVolumesOf } from "#core/facts/volumes/per-replica-volumes.ts";
-import { volumeBlockReason } from "#core/facts/volumes/blocked-volumes.ts";
+import { expiresWithPreview } from "#core/facts/volumes/preview-volumes.ts";
+import { volumeExists } from "#core/facts/volumes/removed-volumes.ts";
 import {
   hasEarlierData,
   oldCopiesOf,
@@ -33,21 +31,23 @@ import {
   writesInOldCopiesOf,
 } from "#core/facts/volumes/volume-replicas.ts";
 import { jobsDelayingTransfer, transferOf } from "#core/facts/volumes/volume-transfers.ts";
-import { reasonOf } from "#core/base/errors.ts";
-import type { NodeId } from "#core/base/ids.ts";
+import {
+  formerServicesOf,
+  runningTasksByVolume,
+  servicesMounting,
+  servicesWithOldTasksUsing,
+} from "#core/facts/volumes/volume-users.ts";
 import type { PendingDataDeletion } from "#core/model/nodes/host-leftovers.ts";
 import type { Node, Service, Volume } from "#core/model/records.ts";
 import { findCluster, type State, type World } from "#core/model/world.ts";
-import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "#contract/volumes/volumes.ts";
+import { upgradeWaitReason } from "#core/protocol/volume-operations.ts";
+import { configurationGroupOf } from "#core/volumes/configuration-groups.ts";
+import { otherVolumesToSwitch, sameMomentOf } from "#core/volumes/volume-groups.ts";
+import { answerWithin } from "../../backend/answer-within.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
-import { answerWithin } from "../../backend/answer-within.ts";
 import { toIsoTime } from "../base/view-helpers.ts";
 import { volumeBackupView } from "./backup-views.ts";
-import { expiresWithPreview } from "#core/facts/volumes/preview-volumes.ts";
-import { withSetFields } from "#core/base/set-fields.ts";
-import { deletionBlocker, pinOfCurrentData } from "#core/commands/volumes/delayed-deletions.ts";
-import { configurationGroupOf } from "#core/volumes/configuration-groups.ts";
 
 const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is back";
 

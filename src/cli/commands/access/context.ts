@@ -2,14 +2,14 @@
 
 import { buildCommand } from "@stricli/core";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { connectTo, needsToken, parseHosts } from "../../connection/connect.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { variadicRefArgument, singleRefArgument } from "../../base/refs.ts";
-import { renderTable, tableWidth } from "../../render/table.ts";
 import { describeCluster, findContext, isSameCluster } from "../../connection/choose-cluster.ts";
+import { connectTo, needsToken, parseHosts } from "../../connection/connect.ts";
 import { DEFAULT_CONTEXT, readContexts, type SavedContext, writeContexts } from "../../connection/saved-contexts.ts";
 import { checkContextName, warnIfEnvOverridesContext } from "../../operations/access/context-names.ts";
+import { renderTable, tableWidth } from "../../render/table.ts";
 
 async function contextNames(this: CliContext): Promise<readonly string[]> {
   return [...new Set([DEFAULT_CONTEXT, ...readContexts(this.env).contexts.map(({ name }) => name)])];

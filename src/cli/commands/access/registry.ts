@@ -4,9 +4,9 @@ import { buildCommand } from "@stricli/core";
 import { DavitError } from "#core/base/errors.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
-import { warnOfMissingGrants } from "./grant.ts";
 import { singleRefArgument, completeRegistryHosts } from "../../base/refs.ts";
 import { renderTable, tableWidth } from "../../render/table.ts";
+import { warnOfMissingGrants } from "./grant.ts";
 
 type LoginFlags = { readonly username?: string; readonly passwordStdin: boolean };
 

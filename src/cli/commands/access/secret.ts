@@ -3,8 +3,8 @@
 
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "#core/base/errors.ts";
 import { readDiskFile } from "#compose-disk/read-file.ts";
+import { DavitError } from "#core/base/errors.ts";
 import {
   ALWAYS_JSON_FLAG,
   type CliContext,
@@ -15,8 +15,8 @@ import {
 } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { variadicRefArgument, singleRefArgument, completeSecretNames } from "../../base/refs.ts";
-import { renderTable, tableWidth } from "../../render/table.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
+import { renderTable, tableWidth } from "../../render/table.ts";
 
 type CreateFlags = WaitFlags & { readonly replace: boolean; readonly stack?: string };
 

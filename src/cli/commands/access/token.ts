@@ -1,16 +1,16 @@
 // Defines the `davit token` commands, which manage tokens for the HTTP API.
 
 import { buildCommand } from "@stricli/core";
+import { formatAge, shortId } from "#client/units.ts";
 import type { TokenView } from "#contract/access/access.ts";
 import type { Role } from "#core/model/records.ts";
-import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { matchesStack } from "#core/model/services/stack-name.ts";
+import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
-import { warnOfMissingGrants } from "./grant.ts";
 import { singleRefArgument, completeTokenNames } from "../../base/refs.ts";
-import { renderTable, tableWidth } from "../../render/table.ts";
-import { formatAge, shortId } from "#client/units.ts";
 import { warnOfUnconfinedDeployer, describeRole, parseLifetimeSeconds } from "../../operations/access/token-options.ts";
+import { renderTable, tableWidth } from "../../render/table.ts";
+import { warnOfMissingGrants } from "./grant.ts";
 
 type CreateFlags = {
   readonly role?: Role;

@@ -5,12 +5,12 @@ import { createHash } from "node:crypto";
 import { closeSync, existsSync, fsyncSync, linkSync, openSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { Readable } from "node:stream";
-import { type BackupManifest, checkBackup, MANIFEST_NAME } from "#core/model/cluster/backup.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
+import { type BackupManifest, checkBackup, MANIFEST_NAME } from "#core/model/cluster/backup.ts";
 import { type ByteStream, decompressed, limited } from "#images/streams.ts";
 import { tarEntries } from "#images/tar-entries.ts";
 import type { UnpackedBackup } from "#ports/restorer.ts";
-import { formatBytes } from "#core/base/format-bytes.ts";
 
 /** Error codes of file systems that do not support hard links. */
 const NO_HARD_LINK_ERRORS: readonly unknown[] = ["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EMLINK"];

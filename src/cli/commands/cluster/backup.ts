@@ -4,8 +4,8 @@
 import { statSync } from "node:fs";
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
-import type { BackupManifest } from "#core/model/cluster/backup.ts";
 import { DavitError } from "#core/base/errors.ts";
+import type { BackupManifest } from "#core/model/cluster/backup.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { throwIfExists, verifyBackup, saveFile } from "./backup-file.ts";

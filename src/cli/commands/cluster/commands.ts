@@ -1,11 +1,11 @@
 // Defines the cluster-wide commands `up`, `rebalance`, `events` and `version`.
 
 import { buildCommand } from "@stricli/core";
-import packageJson from "../../../../package.json" with { type: "json" };
 import type { EventView, VersionView } from "#contract/cluster/system.ts";
 import type { RebalanceView } from "#contract/services/tasks.ts";
 import { parseDurationMs } from "#core/base/duration.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import packageJson from "../../../../package.json" with { type: "json" };
 import {
   type CliContext,
   askConfirmation,
@@ -18,10 +18,10 @@ import {
 } from "../../base/context.ts";
 import { booleanFlag, parsedFlag, stringFlag } from "../../base/flags.ts";
 import { toSafeJson, toSingleLine } from "../../base/sanitize.ts";
-import { renderTable, tableWidth } from "../../render/table.ts";
-import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
-import { parseTime } from "../../operations/logs/flags.ts";
 import { parseLocalTimeMs } from "../../base/times.ts";
+import { parseTime } from "../../operations/logs/flags.ts";
+import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
+import { renderTable, tableWidth } from "../../render/table.ts";
 
 /**
  * `davit up` is defined here only for the help text. For this command, the binary starts the coordinator before the

@@ -8,8 +8,8 @@ import { describeRecoveryKey } from "#core/model/cluster/state-backup.ts";
 import { MEMBER_FILE } from "#core/pair/pair-record.ts";
 import { readFileOrEmpty } from "#ssh/base/local-file.ts";
 import { INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
-import { connectTo } from "../../connection/connect.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
+import { connectTo } from "../../connection/connect.ts";
 import { installBinary, removeInstalledBinaries, checkIsBuiltBinary } from "../../operations/install/install-binary.ts";
 import {
   enableService,

@@ -2,11 +2,11 @@
 // lists the age of each backup.
 
 import { buildCommand } from "@stricli/core";
+import { formatAge } from "#client/units.ts";
 import type { RecoveryView } from "#contract/cluster/system.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { renderTable, tableWidth } from "../../render/table.ts";
-import { formatBytes } from "#core/base/format-bytes.ts";
-import { formatAge } from "#client/units.ts";
 
 export const recoveryKey = buildCommand<{ readonly json: boolean }, [], CliContext>({
   docs: {

@@ -5,14 +5,14 @@ import { createReadStream } from "node:fs";
 import { homedir } from "node:os";
 import { basename, join, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
+import { parseBytes } from "#compose/values/values.ts";
 import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
 import { parseStateBackupName } from "#core/model/cluster/state-backup.ts";
 import type { UnpackedBackup } from "#ports/restorer.ts";
-import { booleanFlag, parsedFlag, stringFlag } from "../../base/flags.ts";
-import { throwIfOtherMemberRuns } from "./other-member.ts";
-import { connectTo, withSshHint } from "../../connection/connect.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
-import { unpackBackup } from "./backup-file.ts";
+import { booleanFlag, parsedFlag, stringFlag } from "../../base/flags.ts";
+import { connectTo, withSshHint } from "../../connection/connect.ts";
+import { restoreData } from "../../operations/install/restore-data.ts";
 import {
   findSystemdService,
   type InstalledService,
@@ -24,8 +24,8 @@ import {
   writeFileIfChanged,
 } from "../../operations/install/service.ts";
 import { OPTIONS_FILE, renderOptions, restoredOptions, UNIT_NAME, flagsToArgs } from "../../operations/install/unit.ts";
-import { parseBytes } from "#compose/values/values.ts";
-import { restoreData } from "../../operations/install/restore-data.ts";
+import { unpackBackup } from "./backup-file.ts";
+import { throwIfOtherMemberRuns } from "./other-member.ts";
 
 type Flags = {
   readonly from?: string;

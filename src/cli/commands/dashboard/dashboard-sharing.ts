@@ -5,16 +5,16 @@ import { buildCommand } from "@stricli/core";
 import type { DavitClient } from "#client/types.ts";
 import type { TokenView } from "#contract/access/access.ts";
 import type { DashboardView } from "#contract/access/dashboard.ts";
-import { MAX_INVITATION_LIFETIME_S } from "#core/facts/access/dashboard.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { MAX_INVITATION_LIFETIME_S } from "#core/facts/access/dashboard.ts";
 import type { Role } from "#core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../../base/context.ts";
 import { parseDuration } from "../../base/durations.ts";
 import { booleanFlag, parsedFlag, stringFlag } from "../../base/flags.ts";
 import { waitForOperation } from "../../base/poll.ts";
 import { singleRefArgument } from "../../base/refs.ts";
-import { renderTable, tableWidth } from "../../render/table.ts";
 import { describeRole, parseLifetimeSeconds, warnOfUnconfinedDeployer } from "../../operations/access/token-options.ts";
+import { renderTable, tableWidth } from "../../render/table.ts";
 
 const STATUS_COMMAND = "davit dashboard status";
 const ENABLE_HINT = "run davit dashboard enable HOST, with a host name that points to the nodes";

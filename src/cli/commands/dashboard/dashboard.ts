@@ -3,8 +3,8 @@
 import { buildCommand, buildRouteMap } from "@stricli/core";
 import { DavitError } from "#core/base/errors.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
-import { DASHBOARD_SHARING_COMMANDS } from "./dashboard-sharing.ts";
 import { booleanFlag, parsedFlag } from "../../base/flags.ts";
+import { DASHBOARD_SHARING_COMMANDS } from "./dashboard-sharing.ts";
 
 type DashboardFlags = { readonly port?: number; readonly noOpen: boolean };
 

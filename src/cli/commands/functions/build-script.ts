@@ -3,9 +3,9 @@
 import { existsSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { DavitError } from "#core/base/errors.ts";
-import { type CliContext, printInfo } from "../../base/context.ts";
 import { readManifest } from "#function-build/packages.ts";
 import { projectFolderOf } from "#function-build/project.ts";
+import { type CliContext, printInfo } from "../../base/context.ts";
 
 const MANAGER_BY_LOCK_FILE = {
   "package-lock.json": "npm",

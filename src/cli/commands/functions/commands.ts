@@ -3,6 +3,8 @@
 
 import { dirname, join, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
+import type { DavitClient } from "#client/types.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import { DavitError } from "#core/base/errors.ts";
 import {
   FUNCTION_PORT,
@@ -10,25 +12,23 @@ import {
   isServerlessFunction,
   SCHEDULED_SUFFIX,
 } from "#core/model/functions/function.ts";
+import type { StackSpec } from "#core/model/services/service-spec.ts";
+import { isFolder } from "#function-build/project.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { variadicRefArgument, createCompleter, singleRefArgument } from "../../base/refs.ts";
-import { renderTable, tableWidth } from "../../render/table.ts";
+import { deployStack } from "../../operations/deploy/deploy.ts";
+import { identifyProject } from "../../operations/load/identity.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags, readsHistory } from "../../operations/logs/flags.ts";
 import { type OpenLogStream, printLogs } from "../../operations/logs/print.ts";
-import { identifyProject } from "../../operations/load/identity.ts";
-import { confirmDeployment } from "../../operations/project/other-project.ts";
-import { deployStack } from "../../operations/deploy/deploy.ts";
-import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
-import { checkKeepsData } from "./files-deploy.ts";
-import { listFunctions, findFunction, type FunctionView, servicesOf } from "../../operations/project/find-functions.ts";
-import { FUNCTION_FLAGS, type FunctionFlags, resolveFunctionName, RUN_FLAGS } from "./flags.ts";
-import { isFolder } from "#function-build/project.ts";
-import type { ServiceView } from "#contract/services/services.ts";
-import type { StackSpec } from "#core/model/services/service-spec.ts";
-import type { DavitClient } from "#client/types.ts";
 import { findRemovedLogTarget } from "../../operations/logs/removed.ts";
 import { unlessYes, YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
+import { listFunctions, findFunction, type FunctionView, servicesOf } from "../../operations/project/find-functions.ts";
+import { confirmDeployment } from "../../operations/project/other-project.ts";
+import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
+import { renderTable, tableWidth } from "../../render/table.ts";
+import { checkKeepsData } from "./files-deploy.ts";
+import { FUNCTION_FLAGS, type FunctionFlags, resolveFunctionName, RUN_FLAGS } from "./flags.ts";
 
 const FILE_ARGUMENT = singleRefArgument(
   "FILE",

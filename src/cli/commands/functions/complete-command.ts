@@ -2,10 +2,10 @@
 // Deployed variables appear without their values, because the hint may end up in the log of a CI job. Pure.
 
 import { relative, resolve } from "node:path";
+import { quoteWord } from "#core/base/shell-word.ts";
 import { DATA_FOLDER } from "#core/model/functions/function-files.ts";
 import { RUNTIME_VARIABLES } from "#core/model/functions/function.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
-import { quoteWord } from "#core/base/shell-word.ts";
 import { type Cluster, isNamedOrRemote } from "../../connection/choose-cluster.ts";
 import { FUNCTION_FLAGS, type FunctionFlags } from "./flags.ts";
 import { type DeployedFunction, flagsOf, RUNTIME_PREFIX } from "./settings.ts";

@@ -7,14 +7,14 @@ import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { DavitError } from "#core/base/errors.ts";
 import { RUNTIME_SUBCOMMAND, RUNTIME_VARIABLES } from "#core/model/functions/function.ts";
+import type { BundleResult } from "#function-build/bundle.ts";
+import { projectFolderOf } from "#function-build/project.ts";
 import { type CliContext, printInfo, delay } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
 import { renderError } from "../../render/error.ts";
 import { runBuildScript } from "./build-script.ts";
-import type { BundleResult } from "#function-build/bundle.ts";
 import { codeOf, LocalFiles } from "./files-dev.ts";
 import { type FunctionSource, loadFunction } from "./load.ts";
-import { projectFolderOf } from "#function-build/project.ts";
 
 /** Interval for checking files for changes. Polling works with every editor and on shared folders. */
 const POLL_INTERVAL_MS = 150;

@@ -4,10 +4,10 @@ import { DavitError } from "#core/base/errors.ts";
 import { FILE_VARIABLES, FILES_FOLDER, functionHas, WHOLE_FOLDER } from "#core/model/functions/function-files.ts";
 import { functionStackName } from "#core/model/functions/function.ts";
 import type { ContainerSpec, StackSpec } from "#core/model/services/service-spec.ts";
-import { type CliContext, printInfo } from "../../base/context.ts";
 import type { BundleResult } from "#function-build/bundle.ts";
-import { type FunctionSource, loadFunction } from "./load.ts";
 import { isFolder } from "#function-build/project.ts";
+import { type CliContext, printInfo } from "../../base/context.ts";
+import { type FunctionSource, loadFunction } from "./load.ts";
 
 /** Loads a function in the form of its deployed version. Errors in the sources are reported also without a coordinator. */
 export async function loadForDeployment(context: CliContext, source: FunctionSource): ReturnType<typeof loadFunction> {

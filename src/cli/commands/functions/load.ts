@@ -3,20 +3,20 @@
 
 import { existsSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
+import { hashBytes, readDiskFile } from "#compose-disk/read-file.ts";
 import { locationKey } from "#compose/tree/node.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { functionStackName } from "#core/model/functions/function.ts";
-import { hashBytes, readDiskFile } from "#compose-disk/read-file.ts";
+import type { BundleResult } from "#function-build/bundle.ts";
+import { isFolder, projectFolderOf, SOURCE_FILE_PATTERN } from "#function-build/project.ts";
+import { type CliContext, printInfo } from "../../base/context.ts";
 import {
   type ComposeResult,
   formatProblemCount,
   loadWithBundles,
   readShellVariables,
 } from "../../operations/load/compose-files.ts";
-import { type CliContext, printInfo } from "../../base/context.ts";
-import type { BundleResult } from "#function-build/bundle.ts";
 import { generateComposeFile, toErrorDetail, FLAGS_FILE, type FunctionFlags } from "./flags.ts";
-import { isFolder, projectFolderOf, SOURCE_FILE_PATTERN } from "#function-build/project.ts";
 
 export type FunctionSource = {
   readonly name: string;

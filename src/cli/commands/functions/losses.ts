@@ -1,8 +1,8 @@
 // Tells what an update with flags takes away from a deployed function. Flags replace all its settings, also those from
 // a Compose file that no flag can express. Pure.
 
-import { DROPPED_LABEL_PREFIX } from "#core/facts/stacks/rollback-warnings.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
+import { DROPPED_LABEL_PREFIX } from "#core/facts/stacks/rollback-warnings.ts";
 import { FILE_VARIABLES } from "#core/model/functions/function-files.ts";
 import { RUNTIME_VARIABLES } from "#core/model/functions/function.ts";
 import type { IngressSpec } from "#core/model/network/ingress.ts";

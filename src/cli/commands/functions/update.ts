@@ -5,8 +5,8 @@ import { accessSync, constants, existsSync, readdirSync, readFileSync, statSync 
 import { resolve } from "node:path";
 import { parseEnvFile } from "#compose/tree/env-file.ts";
 import type { StackProject } from "#contract/services/service-spec.ts";
-import { relationOf } from "#core/facts/stacks/stack-projects.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { relationOf } from "#core/facts/stacks/stack-projects.ts";
 import { FILE_VARIABLES, FILES_FOLDER, functionHas } from "#core/model/functions/function-files.ts";
 import {
   functionStackName,
@@ -15,18 +15,18 @@ import {
   SCHEDULED_SUFFIX,
 } from "#core/model/functions/function.ts";
 import type { ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
+import { folderContains, isPrivateName } from "#function-build/files-rules.ts";
+import { isFolder, readProject } from "#function-build/project.ts";
 import { askYesNo, type CliContext, printInfo } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
-import { findRecordedProject } from "../../operations/project/other-project.ts";
 import { sanitize } from "../../base/sanitize.ts";
-import { completeCommand } from "./complete-command.ts";
 import { sendsIgnoredFiles } from "../../operations/load/function-forms.ts";
+import { findRecordedProject } from "../../operations/project/other-project.ts";
+import { completeCommand } from "./complete-command.ts";
 import { loadForDeployment } from "./files-deploy.ts";
-import { folderContains, isPrivateName } from "#function-build/files-rules.ts";
 import { FUNCTION_FLAGS, type FunctionFlags } from "./flags.ts";
 import type { FunctionSource } from "./load.ts";
 import { droppedLabels, findLosses } from "./losses.ts";
-import { isFolder, readProject } from "#function-build/project.ts";
 import { type DeployedFunction, flagsOf, readNotes, withNewCode, withNotes } from "./settings.ts";
 
 /** `root` is the project's folder. */

@@ -2,16 +2,16 @@
 // registry is needed. `outdated` checks whether registries have newer images for the services.
 
 import { buildCommand } from "@stricli/core";
+import { formatAge } from "#client/units.ts";
 import type { ImageView } from "#contract/services/images.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { digestHex, shortReference } from "#core/model/services/image.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
 import { stringFlag } from "../../base/flags.ts";
 import { completeImageNames, variadicRefArgument, singleRefArgument } from "../../base/refs.ts";
-import { renderTable, tableWidth } from "../../render/table.ts";
-import { formatBytes } from "#core/base/format-bytes.ts";
-import { formatAge } from "#client/units.ts";
 import type { PushOptions } from "../../operations/images/push.ts";
+import { renderTable, tableWidth } from "../../render/table.ts";
 
 const STACK_FLAG = stringFlag("STACK", "limit the image to this stack (default: all stacks)");
 

@@ -5,8 +5,8 @@
 import type { ErrorDetail } from "#core/base/errors.ts";
 import { parseMeshEndpoint } from "#core/model/network/mesh-endpoint.ts";
 import type { SshAddress } from "#core/model/records.ts";
-import { privateAddressesOf } from "#ssh/preflight/own-address.ts";
 import { formatAddress, isLoopback } from "#ssh/base/target.ts";
+import { privateAddressesOf } from "#ssh/preflight/own-address.ts";
 import { type Host, nodeOf, type Plan } from "./plan.ts";
 import type { Probes, SshPath } from "./probes.ts";
 

@@ -4,9 +4,9 @@
 import { buildCommand } from "@stricli/core";
 import type { CliContext } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
-import { SSH_FLAGS, VERBOSE_FLAG } from "../../operations/nodes/ssh-flags.ts";
 import { variadicRefArgument } from "../../base/refs.ts";
 import { CLUSTER_OPTION_FLAGS } from "../../operations/install/up-flags.ts";
+import { SSH_FLAGS, VERBOSE_FLAG } from "../../operations/nodes/ssh-flags.ts";
 import type { InitFlags } from "./run.ts";
 
 export const init = buildCommand<InitFlags, string[], CliContext>({

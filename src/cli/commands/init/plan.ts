@@ -1,21 +1,21 @@
 // Decides what `davit init` still has to do on the hosts, and finds all that stands in its way. Pure.
 
-import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
-import { nodeNameOfHost } from "#core/commands/nodes/add-node.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { ErrorDetail } from "#core/base/errors.ts";
+import { nodeNameOfHost } from "#core/commands/nodes/add-node.ts";
 import { DEFAULT_MESH_PORT, DEFAULT_POOL, type SshAddress } from "#core/model/records.ts";
+import { formatAddress, type SshTarget } from "#ssh/base/target.ts";
+import { parseNodeFile } from "#ssh/host-files/node-file.ts";
 import { type Architecture, architectureOf } from "#ssh/preflight/architecture.ts";
 import { checkPreflight } from "#ssh/preflight/check-preflight.ts";
 import type { HostFacts } from "#ssh/preflight/facts.ts";
-import { parseNodeFile } from "#ssh/host-files/node-file.ts";
-import { formatAddress, type SshTarget } from "#ssh/base/target.ts";
-import type { NewHostKey } from "../../operations/nodes/host-keys.ts";
-import { hasAddress } from "../../operations/nodes/replace.ts";
-import { sudoHint } from "../../connection/remote-socket.ts";
-import { STORED_OPTIONS, type UpFlags } from "../../operations/install/unit.ts";
 import type { Finding } from "#ssh/preflight/findings.ts";
 import type { MeshSettings } from "#ssh/preflight/network-plan.ts";
+import { sudoHint } from "../../connection/remote-socket.ts";
+import { STORED_OPTIONS, type UpFlags } from "../../operations/install/unit.ts";
+import type { NewHostKey } from "../../operations/nodes/host-keys.ts";
+import { hasAddress } from "../../operations/nodes/replace.ts";
 
 /** `file` is the known_hosts file that gets the key. */
 export type KeyToSave = NewHostKey & { readonly file: string };

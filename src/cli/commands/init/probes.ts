@@ -2,9 +2,9 @@
 
 import type { HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv } from "#ssh/base/script.ts";
+import type { SshServer } from "#ssh/base/target.ts";
 import exchangeUdpScript from "./exchange-udp.pl" with { type: "text" };
 import scanKeysScript from "./scan-keys.sh" with { type: "text" };
-import type { SshServer } from "#ssh/base/target.ts";
 
 /** Long enough for the programs on all hosts to start. */
 const UDP_TIMEOUT_S = 8;

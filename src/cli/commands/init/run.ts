@@ -1,22 +1,34 @@
 // Runs `davit init`: checks all hosts, asks once, and takes the steps that are missing.
 
 import { resolve } from "node:path";
-import packageJson from "../../../../package.json" with { type: "json" };
 import { DavitError } from "#core/base/errors.ts";
 import { describeRecoveryKey } from "#core/model/cluster/state-backup.ts";
+import { ingressChoiceOf } from "#core/model/nodes/ingress-label.ts";
 import { resolveOptionsOf, type SshFiles } from "#ssh/config/resolve.ts";
-import { ClusterSelection } from "../../connection/cluster-selection.ts";
-import { checkContextName, warnIfEnvOverridesContext } from "../../operations/access/context-names.ts";
-import { DEFAULT_CONTEXT, readContexts } from "../../connection/saved-contexts.ts";
-import { addressesOf, connectTo } from "../../connection/connect.ts";
+import { udpPortOf } from "#ssh/preflight/network-plan.ts";
+import packageJson from "../../../../package.json" with { type: "json" };
 import { askConfirmation, type CliContext, printInfo, printResult } from "../../base/context.ts";
+import { isDetached } from "../../base/poll.ts";
+import { sanitize } from "../../base/sanitize.ts";
+import { ClusterSelection } from "../../connection/cluster-selection.ts";
+import { addressesOf, connectTo } from "../../connection/connect.ts";
+import { DEFAULT_CONTEXT, readContexts } from "../../connection/saved-contexts.ts";
+import { checkContextName, warnIfEnvOverridesContext } from "../../operations/access/context-names.ts";
+import { findBinary } from "../../operations/install/binaries.ts";
+import { checkIsBuiltBinary } from "../../operations/install/install-binary.ts";
+import type { UpFlags } from "../../operations/install/unit.ts";
+import {
+  checkUpFlags,
+  mergeFlags,
+  CLUSTER_OPTION_FLAGS,
+  type InstallFlags,
+} from "../../operations/install/up-flags.ts";
 import { detailsOf } from "../../operations/nodes/join-hosts.ts";
 import { JoinProgressPrinter } from "../../operations/nodes/join-progress.ts";
 import { JoinPrompts } from "../../operations/nodes/join-prompts.ts";
-import { isDetached } from "../../base/poll.ts";
-import { checkIsBuiltBinary } from "../../operations/install/install-binary.ts";
-import type { UpFlags } from "../../operations/install/unit.ts";
-import { findBinary } from "../../operations/install/binaries.ts";
+import { readSudoPassword, type SshFlags } from "../../operations/nodes/ssh-flags.ts";
+import { tableWidth } from "../../render/table.ts";
+import { type AddressChoice, chooseAddresses } from "./addresses.ts";
 import { inspectHost, type OpenHost } from "./inspect.ts";
 import {
   findProblems,
@@ -28,22 +40,10 @@ import {
   type Plan,
   planInit,
 } from "./plan.ts";
-import { changeAddresses, checkMesh, installCoordinator, joinNodes, protect } from "./steps.ts";
-import { chooseContextName, missingCoordinatorWarning, saveContext, saveHostKeys } from "./user-files.ts";
-import { type AddressChoice, chooseAddresses } from "./addresses.ts";
 import { HOST_PROBES } from "./probes.ts";
 import { renderPlan } from "./render-plan.ts";
-import { udpPortOf } from "#ssh/preflight/network-plan.ts";
-import { sanitize } from "../../base/sanitize.ts";
-import { ingressChoiceOf } from "#core/model/nodes/ingress-label.ts";
-import { tableWidth } from "../../render/table.ts";
-import {
-  checkUpFlags,
-  mergeFlags,
-  CLUSTER_OPTION_FLAGS,
-  type InstallFlags,
-} from "../../operations/install/up-flags.ts";
-import { readSudoPassword, type SshFlags } from "../../operations/nodes/ssh-flags.ts";
+import { changeAddresses, checkMesh, installCoordinator, joinNodes, protect } from "./steps.ts";
+import { chooseContextName, missingCoordinatorWarning, saveContext, saveHostKeys } from "./user-files.ts";
 
 export type InitFlags = SshFlags &
   Pick<InstallFlags, keyof typeof CLUSTER_OPTION_FLAGS> & {

@@ -2,28 +2,28 @@
 // The coordinator may still be working for an interrupted run, so the steps wait for that.
 
 import type { PeerCheckView } from "#contract/nodes/nodes.ts";
-import { legacyErrorKind } from "#core/facts/services/legacy-texts.ts";
 import { DavitError, kindOf, reasonOf } from "#core/base/errors.ts";
 import { invariant } from "#core/base/invariant.ts";
-import { ensureBinary } from "#ssh/install/agent.ts";
-import { type Architecture, architectureOfHost } from "#ssh/preflight/architecture.ts";
-import { compressBinary, type CompressibleBinary, hashOfFile } from "#ssh/install/binary.ts";
-import { createStepRunner } from "#ssh/base/steps.ts";
+import { legacyErrorKind } from "#core/facts/services/legacy-texts.ts";
 import { AGENT_BINARY } from "#ssh/base/paths.ts";
+import { createStepRunner } from "#ssh/base/steps.ts";
+import { ensureBinary } from "#ssh/install/agent.ts";
+import { compressBinary, type CompressibleBinary, hashOfFile } from "#ssh/install/binary.ts";
+import { type Architecture, architectureOfHost } from "#ssh/preflight/architecture.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
-import { detailsOf, describeJoinedNodes, joinHosts } from "../../operations/nodes/join-hosts.ts";
-import { checkPair, findingOf } from "../../operations/nodes/check-pair.ts";
-import { JoinProgressPrinter } from "../../operations/nodes/join-progress.ts";
-import { hasAddress } from "../../operations/nodes/replace.ts";
 import { isDetached, poll, waitForOperation } from "../../base/poll.ts";
-import { installStandby, renderStandby, waitUntilSettled } from "../../operations/standby/settle.ts";
-import { flagsToArgs, type UpFlags } from "../../operations/install/unit.ts";
-import { uploadOtherArchitectures } from "../../operations/install/other-architectures.ts";
 import { findBinary } from "../../operations/install/binaries.ts";
 import { inspectCoordinator } from "../../operations/install/coordinator-host.ts";
+import { uploadOtherArchitectures } from "../../operations/install/other-architectures.ts";
+import { flagsToArgs, type UpFlags } from "../../operations/install/unit.ts";
+import { checkPair, findingOf } from "../../operations/nodes/check-pair.ts";
+import { detailsOf, describeJoinedNodes, joinHosts } from "../../operations/nodes/join-hosts.ts";
+import { JoinProgressPrinter } from "../../operations/nodes/join-progress.ts";
+import { hasAddress } from "../../operations/nodes/replace.ts";
+import type { SshFlags } from "../../operations/nodes/ssh-flags.ts";
+import { installStandby, renderStandby, waitUntilSettled } from "../../operations/standby/settle.ts";
 import type { OpenHost } from "./inspect.ts";
 import { nodeNameOf, nodeOf, type Plan } from "./plan.ts";
-import type { SshFlags } from "../../operations/nodes/ssh-flags.ts";
 
 /** Enough for an installation on a slow host, that of Docker included. */
 const INSTALL_TIMEOUT_MS = 600_000;

@@ -4,9 +4,12 @@
 import { appendFileSync, mkdirSync } from "node:fs";
 import { dirname } from "node:path";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { type ResolvedTarget, resolveOptionsOf, resolveTarget, type SshFiles } from "#ssh/config/resolve.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { readFileOrEmpty } from "#ssh/base/local-file.ts";
 import { formatAddress } from "#ssh/base/target.ts";
+import { parseKnownHosts, verifyHostKey } from "#ssh/config/known-hosts.ts";
+import { type ResolvedTarget, resolveOptionsOf, resolveTarget, type SshFiles } from "#ssh/config/resolve.ts";
+import { hasLocalCoordinator, parseHosts } from "../../connection/connect.ts";
 import {
   DEFAULT_CONTEXT,
   type Environment,
@@ -14,11 +17,8 @@ import {
   type SavedContext,
   writeContexts,
 } from "../../connection/saved-contexts.ts";
-import { hasLocalCoordinator, parseHosts } from "../../connection/connect.ts";
-import { type Host, type KeyToSave, nodeOf, type Plan } from "./plan.ts";
-import { optionalField } from "#core/base/optional-field.ts";
-import { parseKnownHosts, verifyHostKey } from "#ssh/config/known-hosts.ts";
 import { hasAddress } from "../../operations/nodes/replace.ts";
+import { type Host, type KeyToSave, nodeOf, type Plan } from "./plan.ts";
 
 export function saveHostKeys(keys: readonly KeyToSave[]): void {
   for (const { file, knownHostsLine } of keys) {

@@ -2,8 +2,8 @@
 // cannot be converted. Needs no coordinator and no cluster.
 
 import { buildCommand } from "@stricli/core";
-import { parsePortRange } from "#compose/values/values.ts";
 import { type ComposeNode, get, type MapNode } from "#compose/tree/node.ts";
+import { parsePortRange } from "#compose/values/values.ts";
 import { DavitError, withLegacyHint } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
@@ -14,9 +14,9 @@ import type {
   IngressRoute,
   PublishMode,
 } from "#kubernetes/base/manifest.ts";
-import { COMPOSE_FLAGS, type ComposeFlags, readCompose } from "../../operations/load/compose-files.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag, parsedFlag, repeatableFlag, stringFlag } from "../../base/flags.ts";
+import { COMPOSE_FLAGS, type ComposeFlags, readCompose } from "../../operations/load/compose-files.ts";
 
 type Flags = ComposeFlags & {
   readonly kubernetes: boolean;

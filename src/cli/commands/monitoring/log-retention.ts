@@ -2,11 +2,11 @@
 
 import { buildCommand } from "@stricli/core";
 import { parseBytes } from "#compose/values/values.ts";
+import { parseDurationMs } from "#core/base/duration.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { isRetentionEnabled, type LogRetention } from "#core/model/nodes/log-retention.ts";
 import { type CliContext, JSON_FLAG, printJson, printResult } from "../../base/context.ts";
-import { parseDurationMs } from "#core/base/duration.ts";
-import { formatBytes } from "#core/base/format-bytes.ts";
 import { parsedFlag } from "../../base/flags.ts";
 
 /** The smallest size limit, apart from 0. A user who gives a smaller size has probably forgotten the unit. */

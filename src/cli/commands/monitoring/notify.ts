@@ -3,16 +3,16 @@
 
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
+import { formatAge } from "#client/units.ts";
+import { readDiskFile } from "#compose-disk/read-file.ts";
 import { NOTIFICATION_CHANNEL_KINDS, type NotificationChannelKind } from "#contract/base/constants.ts";
 import type { NotificationChannelView } from "#contract/monitoring/notifications.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { readDiskFile } from "#compose-disk/read-file.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { completeChannelNames, variadicRefArgument } from "../../base/refs.ts";
 import { renderTable, tableWidth } from "../../render/table.ts";
-import { formatAge } from "#client/units.ts";
 
 type JsonFlags = { readonly json: boolean };
 type AddFlags = JsonFlags & { readonly name?: string; readonly file?: string; readonly replace: boolean };

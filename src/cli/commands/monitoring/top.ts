@@ -7,11 +7,11 @@ import type { UsageView } from "#contract/monitoring/usage.ts";
 import { DavitError, rethrowAsTooOld } from "#core/base/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, delay, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
-import { serviceParser } from "../../operations/project/short-names.ts";
 import { completeServiceNames } from "../../base/refs.ts";
+import { serviceParser } from "../../operations/project/short-names.ts";
 import { LiveLines } from "../../render/live.ts";
-import { missingNodeWarnings, USAGE_SORT_ORDERS, type UsageLayout, usageLines } from "../../render/usage.ts";
 import { tableWidth } from "../../render/table.ts";
+import { missingNodeWarnings, USAGE_SORT_ORDERS, type UsageLayout, usageLines } from "../../render/usage.ts";
 
 const REFRESH_INTERVAL_MS = 2_000;
 

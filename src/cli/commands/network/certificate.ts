@@ -3,9 +3,9 @@
 
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
+import { readDiskFile } from "#compose-disk/read-file.ts";
 import { textOfFile } from "#compose/tree/disk.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { readDiskFile } from "#compose-disk/read-file.ts";
 import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "../../base/context.ts";
 import { completeCertificateNames, singleRefArgument } from "../../base/refs.ts";
 import { renderTable, tableWidth, truncatedInPipe } from "../../render/table.ts";

@@ -3,16 +3,16 @@
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "#core/base/errors.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import type { TrustedProxies } from "#core/model/network/ingress.ts";
 import type { TrafficStats } from "#core/model/network/traffic-stats.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
-import { singleServiceArgument } from "../../operations/project/short-names.ts";
 import { completeServiceNames, optionalRefArgument } from "../../base/refs.ts";
-import { renderTable, tableWidth, truncatedInPipe } from "../../render/table.ts";
-import { formatBytes } from "#core/base/format-bytes.ts";
 import { ACCESS_LOG_ALIASES, ACCESS_LOG_FLAGS, type AccessLogFlags } from "../../operations/logs/flags.ts";
 import { printLogs } from "../../operations/logs/print.ts";
+import { singleServiceArgument } from "../../operations/project/short-names.ts";
+import { renderTable, tableWidth, truncatedInPipe } from "../../render/table.ts";
 
 /** davit ingress ls. A route's `trouble` is the last error in obtaining its certificate. */
 const ingressLs = buildCommand<{ readonly json: boolean }, [], CliContext>({

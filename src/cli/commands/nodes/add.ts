@@ -6,9 +6,6 @@ import { type CliContext, JSON_FLAG, printResult, printJson } from "../../base/c
 import { booleanFlag, repeatableFlag, stringFlag } from "../../base/flags.ts";
 import { isDetached } from "../../base/poll.ts";
 import { variadicRefArgument } from "../../base/refs.ts";
-import { restoreProtection } from "../../operations/nodes/replace.ts";
-import { suggestRebalance } from "./suggest-rebalance.ts";
-import { type SshFlags, SSH_FLAGS, VERBOSE_FLAG, readSudoPassword } from "../../operations/nodes/ssh-flags.ts";
 import {
   type JoinFlags,
   type Failure,
@@ -17,6 +14,9 @@ import {
   isUnknownHostKeyError,
   detailsOf,
 } from "../../operations/nodes/join-hosts.ts";
+import { restoreProtection } from "../../operations/nodes/replace.ts";
+import { type SshFlags, SSH_FLAGS, VERBOSE_FLAG, readSudoPassword } from "../../operations/nodes/ssh-flags.ts";
+import { suggestRebalance } from "./suggest-rebalance.ts";
 
 type Flags = SshFlags & JoinFlags & { readonly json: boolean };
 

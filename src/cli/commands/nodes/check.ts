@@ -7,9 +7,9 @@ import { DavitError } from "#core/base/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
 import { booleanFlag } from "../../base/flags.ts";
+import { checkPair, findingOf } from "../../operations/nodes/check-pair.ts";
 import { type Colorize, createColorizer, noColor } from "../../render/color.ts";
 import { renderTable, tableWidth } from "../../render/table.ts";
-import { checkPair, findingOf } from "../../operations/nodes/check-pair.ts";
 
 type Flags = { readonly all: boolean; readonly throughput: boolean; readonly json: boolean };
 type Pair = readonly [from: NodeView, to: NodeView];

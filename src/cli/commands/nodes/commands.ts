@@ -2,11 +2,13 @@
 
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "#client/client.ts";
+import { formatAge, formatDuration } from "#client/units.ts";
+import type { VersionView } from "#contract/cluster/system.ts";
 import type { JoiningHostView, NodeView, OpenInvitationView, RemovedNodeView } from "#contract/nodes/nodes.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { protocolOf } from "#core/model/features.ts";
 import { conditionLabels } from "#core/model/nodes/node-conditions.ts";
-import type { VersionView } from "#contract/cluster/system.ts";
-import { DavitError } from "#core/base/errors.ts";
 import type { Availability } from "#core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
@@ -14,15 +16,13 @@ import { parseLabelChanges } from "../../base/labels.ts";
 import { completeNodeNames, NODE_REF, variadicRefArgument } from "../../base/refs.ts";
 import { type Colorize, createColorizer, noColor } from "../../render/color.ts";
 import { renderTable, tableWidth } from "../../render/table.ts";
-import { formatBytes } from "#core/base/format-bytes.ts";
-import { formatAge, formatDuration } from "#client/units.ts";
 import { nodeAdd } from "./add.ts";
 import { nodeCheck } from "./check.ts";
 import { nodeDrain } from "./drain.ts";
+import { nodeInvite } from "./join.ts";
 import { nodeRm } from "./rm.ts";
 import { suggestRebalance } from "./suggest-rebalance.ts";
 import { nodeUpdate } from "./update.ts";
-import { nodeInvite } from "./join.ts";
 
 async function setAvailability(context: CliContext, ref: string, availability: Availability): Promise<NodeView> {
   const client = await context.client();

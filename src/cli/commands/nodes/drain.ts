@@ -3,16 +3,14 @@
 // volumes and the backups on the node.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "#core/base/errors.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { parseDuration } from "../../base/durations.ts";
 import { booleanFlag, parsedFlag } from "../../base/flags.ts";
 import { waitForOperation } from "../../base/poll.ts";
 import { NODE_REF } from "../../base/refs.ts";
-import { waitForTransfer } from "../../operations/volumes/wait-for-transfer.ts";
-import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../../operations/wait/wait.ts";
 import {
   findBoundVolumes,
   findIdleData,
@@ -23,6 +21,8 @@ import {
   printAffectedData,
   watchConfiguration,
 } from "../../operations/nodes/bound-volumes.ts";
+import { waitForTransfer } from "../../operations/volumes/wait-for-transfer.ts";
+import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../../operations/wait/wait.ts";
 
 const MAX_LISTED_TASKS = 8;
 

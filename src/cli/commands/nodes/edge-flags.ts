@@ -1,9 +1,9 @@
 // Defines the flags for the settings of edge nodes, which `davit node update` and `davit site update` share.
 
+import { formatDuration } from "#client/units.ts";
 import type { NodePatch, NodeView } from "#contract/nodes/nodes.ts";
 import { formatBandwidth, parseBandwidth } from "#core/base/bandwidth.ts";
 import { parseDuration } from "../../base/durations.ts";
-import { formatDuration } from "#client/units.ts";
 import { stringFlag } from "../../base/flags.ts";
 
 export type LinkFlags = { readonly lease?: string; readonly bandwidth?: string };

@@ -5,22 +5,22 @@ import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "#client/client.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { CopyRiskView } from "#contract/volumes/volumes.ts";
-import { checkNodeRemoval } from "#core/commands/nodes/check-node-removal.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { checkNodeRemoval } from "#core/commands/nodes/check-node-removal.ts";
 import { checkDeletion, risksOfDeletion } from "#core/volumes/check-deletion.ts";
 import { riskToAccept } from "#core/volumes/data-risk.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { reportDetached } from "../../base/poll.ts";
 import { NODE_REF } from "../../base/refs.ts";
-import { readStandby } from "../../operations/standby/settle.ts";
-import { readRisks } from "../../operations/volumes/read-risks.ts";
 import {
   findBoundVolumes,
   formatBoundVolumes,
   namesOf,
   printAffectedData,
 } from "../../operations/nodes/bound-volumes.ts";
+import { readStandby } from "../../operations/standby/settle.ts";
+import { readRisks } from "../../operations/volumes/read-risks.ts";
 
 type Flags = { readonly force: boolean; readonly volumes: boolean; readonly yes: boolean };
 

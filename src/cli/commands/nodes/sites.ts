@@ -2,13 +2,13 @@
 // name it.
 
 import { buildCommand } from "@stricli/core";
+import { formatDuration } from "#client/units.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
-import { MAIN_SITE } from "#core/facts/nodes/sites.ts";
 import { formatBandwidth } from "#core/base/bandwidth.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { MAIN_SITE } from "#core/facts/nodes/sites.ts";
 import { type CliContext, type Commands, JSON_FLAG, printJson, printResult } from "../../base/context.ts";
 import { renderTable, tableWidth } from "../../render/table.ts";
-import { formatDuration } from "#client/units.ts";
 import { describeEdgeNode, LINK_FLAGS, type LinkFlags, linkPatchOf } from "./edge-flags.ts";
 
 type Site = { readonly name: string; readonly nodes: readonly NodeView[] };

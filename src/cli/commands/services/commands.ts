@@ -1,12 +1,13 @@
 // Defines the `davit service` commands, except `logs` and `exec`, which have their own files.
 
 import { buildCommand } from "@stricli/core";
-import { withBrackets } from "#core/base/ip-address.ts";
+import { shortId, shortImage } from "#client/units.ts";
 import type { NodeExplainView, ServiceExplainView, ServicePatch, ServiceView } from "#contract/services/services.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { withBrackets } from "#core/base/ip-address.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { retainedDataNote } from "#core/commands/volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "#core/commands/warnings/shared-volumes.ts";
-import { DavitError } from "#core/base/errors.ts";
-import { optionalField } from "#core/base/optional-field.ts";
 import {
   ALWAYS_JSON_FLAG,
   type CliContext,
@@ -19,6 +20,9 @@ import {
 } from "../../base/context.ts";
 import { booleanFlag, parsedFlag, repeatableFlag, stringFlag } from "../../base/flags.ts";
 import { parseVariables } from "../../base/labels.ts";
+import { variadicRefArgument, completeServiceNames, completeScaleArguments } from "../../base/refs.ts";
+import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
+import { type RollbackFlags, rollBackService } from "../../operations/deploy/roll-back-service.ts";
 import { findService, PROJECT_FLAGS, type ProjectFlags } from "../../operations/project/project.ts";
 import {
   variadicServiceArgument,
@@ -26,11 +30,6 @@ import {
   serviceParser,
   toFullName,
 } from "../../operations/project/short-names.ts";
-import { variadicRefArgument, completeServiceNames, completeScaleArguments } from "../../base/refs.ts";
-import { type Cell, renderTable, tableWidth, truncatedInPipe } from "../../render/table.ts";
-import { formatHostPort, printTasks } from "../../render/tasks.ts";
-import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
-import { shortId, shortImage } from "#client/units.ts";
 import {
   withAcceptedVersion,
   type AwaitedService,
@@ -39,9 +38,10 @@ import {
   type WaitFlags,
   waitUnlessDetached,
 } from "../../operations/wait/wait.ts";
-import { serviceLogs } from "./logs.ts";
+import { type Cell, renderTable, tableWidth, truncatedInPipe } from "../../render/table.ts";
+import { formatHostPort, printTasks } from "../../render/tasks.ts";
 import { serviceExec } from "./exec.ts";
-import { type RollbackFlags, rollBackService } from "../../operations/deploy/roll-back-service.ts";
+import { serviceLogs } from "./logs.ts";
 
 type LsFlags = { readonly stack?: string; readonly json: boolean };
 

@@ -10,10 +10,10 @@ import { buildCommand } from "@stricli/core";
 import type { ExecStream } from "#client/exec.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
-import { findService, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "../../operations/project/project.ts";
-import { confirmFolderStack } from "../../operations/project/other-project.ts";
-import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
 import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
+import { confirmFolderStack } from "../../operations/project/other-project.ts";
+import { findService, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "../../operations/project/project.ts";
+import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
 
 type OpenArchive = (direction: "download" | "upload", path: string) => Promise<ExecStream>;
 

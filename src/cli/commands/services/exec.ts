@@ -8,8 +8,8 @@ import type { TaskView } from "#contract/services/tasks.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { CliContext } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
-import { toFullName } from "../../operations/project/short-names.ts";
 import { variadicRefArgument, completeServiceNames } from "../../base/refs.ts";
+import { toFullName } from "../../operations/project/short-names.ts";
 
 type Flags = {
   readonly interactive: boolean;

@@ -1,23 +1,23 @@
 // Defines the `davit job` commands: list, run and cancel jobs, show their runs and logs, suspend and resume them.
 
 import { buildCommand } from "@stricli/core";
+import { formatAge, formatDuration } from "#client/units.ts";
 import type { JobView, RunView } from "#contract/services/jobs.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { MAX_MISSED_COUNT } from "#core/model/services/job.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { MAX_MISSED_COUNT } from "#core/model/services/job.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { parseDuration } from "../../base/durations.ts";
 import { booleanFlag, parsedFlag } from "../../base/flags.ts";
 import { waitForOperation } from "../../base/poll.ts";
-import { singleServiceArgument } from "../../operations/project/short-names.ts";
 import { completeJobNames } from "../../base/refs.ts";
-import { renderTable, tableWidth, truncatedInPipe } from "../../render/table.ts";
-import { formatAge, formatDuration } from "#client/units.ts";
+import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags } from "../../operations/logs/flags.ts";
 import { printLogs } from "../../operations/logs/print.ts";
-import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
+import { singleServiceArgument } from "../../operations/project/short-names.ts";
 import { DEFAULT_TIMEOUT_MS, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
+import { renderTable, tableWidth, truncatedInPipe } from "../../render/table.ts";
 
 type LsFlags = { readonly stack?: string; readonly graph: boolean; readonly json: boolean };
 

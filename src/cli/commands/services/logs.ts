@@ -1,9 +1,9 @@
 // Defines `davit service logs`, which shows the logs of all tasks of a service, or of one task.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "#core/base/errors.ts";
-import type { LogMessage } from "#contract/services/tasks.ts";
 import type { DavitClient, LogQuery } from "#client/types.ts";
+import type { LogMessage } from "#contract/services/tasks.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { CliContext } from "../../base/context.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags } from "../../operations/logs/flags.ts";
 import { printLogs } from "../../operations/logs/print.ts";

@@ -8,6 +8,8 @@ import type { ExecStream } from "#client/exec.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { variadicRefArgument } from "../../base/refs.ts";
+import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
+import { confirmFolderStack } from "../../operations/project/other-project.ts";
 import {
   findService,
   PROJECT_ALIASES,
@@ -15,9 +17,7 @@ import {
   type ProjectFlags,
   completeProjectServiceNames,
 } from "../../operations/project/project.ts";
-import { confirmFolderStack } from "../../operations/project/other-project.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
-import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
 
 type Flags = ProjectFlags & YesFlag & { readonly index?: number; readonly address: string };
 type PortPair = { readonly local: number; readonly remote: number };

@@ -4,12 +4,13 @@
 import { buildCommand } from "@stricli/core";
 import type { ExecQuery } from "#client/exec.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { COMPOSE_FLAGS } from "../../operations/load/compose-files.ts";
 import type { CliContext } from "../../base/context.ts";
 import { booleanFlag, repeatableFlag } from "../../base/flags.ts";
 import { parseVariables } from "../../base/labels.ts";
 import { variadicRefArgument } from "../../base/refs.ts";
-import { attachUntilExit, EXEC_FLAGS, requireTerminal } from "./exec.ts";
+import { COMPOSE_FLAGS } from "../../operations/load/compose-files.ts";
+import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
+import { confirmFolderStack } from "../../operations/project/other-project.ts";
 import {
   findService,
   PROJECT_ALIASES,
@@ -17,10 +18,9 @@ import {
   type ProjectFlags,
   completeProjectServiceNames,
 } from "../../operations/project/project.ts";
-import { confirmFolderStack } from "../../operations/project/other-project.ts";
+import { attachUntilExit, EXEC_FLAGS, requireTerminal } from "./exec.ts";
 import { findRunSource, type RunSourceFlags } from "./run-source.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
-import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
 
 type CommonFlags = ProjectFlags &
   YesFlag & {

@@ -6,7 +6,7 @@ import { DavitError } from "#core/base/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, printJson } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { variadicRefArgument, completeStackNames } from "../../base/refs.ts";
-import { printTasks } from "../../render/tasks.ts";
+import { withSharedReads } from "../../base/shared-reads.ts";
 import {
   findProject,
   findServices,
@@ -14,7 +14,7 @@ import {
   PROJECT_FLAGS,
   type ProjectFlags,
 } from "../../operations/project/project.ts";
-import { withSharedReads } from "../../base/shared-reads.ts";
+import { printTasks } from "../../render/tasks.ts";
 
 type Flags = ProjectFlags & { readonly all: boolean; readonly node?: string; readonly json: boolean };
 

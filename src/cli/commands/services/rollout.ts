@@ -1,14 +1,14 @@
 // Defines the `davit rollout` commands: list rollouts, control a running one, and show a service's version history.
 
 import { buildCommand } from "@stricli/core";
+import { formatAge, shortImage } from "#client/units.ts";
 import type { RolloutView, VersionHistoryView } from "#contract/services/rollouts.ts";
 import { joinDifferences } from "#core/commands/services/describe-change.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
-import { singleServiceArgument } from "../../operations/project/short-names.ts";
-import { renderTable, tableWidth, truncate, truncatedInPipe } from "../../render/table.ts";
-import { formatAge, shortImage } from "#client/units.ts";
 import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
+import { singleServiceArgument } from "../../operations/project/short-names.ts";
 import { withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
+import { renderTable, tableWidth, truncate, truncatedInPipe } from "../../render/table.ts";
 
 type LsFlags = { readonly stack?: string; readonly json: boolean };
 

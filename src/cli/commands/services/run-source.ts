@@ -2,20 +2,22 @@
 // Compose file. So a database migration can run before the new version is deployed. Without a Compose file, or with
 // --deployed, it uses the deployed definition.
 
+import { withSourceLocations } from "#compose/error-locations.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { normalizeImageName, shortReference } from "#core/model/services/image.ts";
+import { type CliContext, printInfo } from "../../base/context.ts";
+import { withOnlyServices } from "../../operations/deploy/deploy-arguments.ts";
+import { withoutAutomatic } from "../../operations/deploy/older-coordinator.ts";
+import { readSecrets } from "../../operations/deploy/secrets.ts";
+import { uploadFolders } from "../../operations/deploy/upload-folders.ts";
+import { buildImages } from "../../operations/images/build.ts";
 import {
   type ComposeResult,
   createVolumeFinder,
   hasComposeFile,
   readCompose,
 } from "../../operations/load/compose-files.ts";
-import { type CliContext, printInfo } from "../../base/context.ts";
-import { buildImages } from "../../operations/images/build.ts";
-import { withOnlyServices } from "../../operations/deploy/deploy-arguments.ts";
-import { withSourceLocations } from "#compose/error-locations.ts";
-import { readSecrets } from "../../operations/deploy/secrets.ts";
-import { uploadFolders } from "../../operations/deploy/upload-folders.ts";
+import { unlessYes, type YesFlag } from "../../operations/project/conflict.ts";
 import { confirmEnvFiles } from "../../operations/project/env-files.ts";
 import {
   findProject,
@@ -24,8 +26,6 @@ import {
   type ProjectFlags,
   toComposeFlags,
 } from "../../operations/project/project.ts";
-import { withoutAutomatic } from "../../operations/deploy/older-coordinator.ts";
-import { unlessYes, type YesFlag } from "../../operations/project/conflict.ts";
 
 export type RunSourceFlags = ProjectFlags &
   Partial<YesFlag> & {

@@ -3,7 +3,6 @@
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "#core/base/errors.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
-import { COMPOSE_FLAGS, type ComposeFlags, loadCompose, readCompose } from "../../operations/load/compose-files.ts";
 import {
   askYesNo,
   type CliContext,
@@ -16,16 +15,17 @@ import {
 } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
 import { booleanFlag } from "../../base/flags.ts";
-import { PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, requireProject } from "../../operations/project/project.ts";
-import { confirmFolderStack } from "../../operations/project/other-project.ts";
-import { completeStackNames, optionalRefArgument, singleRefArgument, variadicRefArgument } from "../../base/refs.ts";
-import { renderTable, tableWidth } from "../../render/table.ts";
-import { printTasks } from "../../render/tasks.ts";
 import { isDetached } from "../../base/poll.ts";
+import { completeStackNames, optionalRefArgument, singleRefArgument, variadicRefArgument } from "../../base/refs.ts";
+import { renderPlan } from "../../operations/deploy/render-plan.ts";
+import { COMPOSE_FLAGS, type ComposeFlags, loadCompose, readCompose } from "../../operations/load/compose-files.ts";
+import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
+import { confirmFolderStack } from "../../operations/project/other-project.ts";
+import { PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, requireProject } from "../../operations/project/project.ts";
 import { waitForDeletions } from "../../operations/volumes/pending-deletions.ts";
 import { withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
-import { renderPlan } from "../../operations/deploy/render-plan.ts";
-import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
+import { renderTable, tableWidth } from "../../render/table.ts";
+import { printTasks } from "../../render/tasks.ts";
 
 /** davit stack ls */
 const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({

@@ -1,37 +1,37 @@
 // Defines `davit deploy`, which loads and checks a stack, builds its images, and deploys it.
 
 import { buildCommand } from "@stricli/core";
-import type { ServiceView } from "#contract/services/services.ts";
+import { profilesOf } from "#compose/profiles.ts";
 import { mapAt, get } from "#compose/tree/node.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
-import {
-  COMPOSE_FLAGS,
-  type ComposeResult,
-  createVolumeFinder,
-  readCompose,
-} from "../../operations/load/compose-files.ts";
 import { type CliContext, JSON_FLAG, printInfo } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
-import { completeProjectServiceNames } from "../../operations/project/project.ts";
-import { confirmEnvFiles, describeEnv } from "../../operations/project/env-files.ts";
-import { confirmDeployment } from "../../operations/project/other-project.ts";
 import { variadicRefArgument } from "../../base/refs.ts";
-import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
+import { withSharedReads } from "../../base/shared-reads.ts";
 import {
   checkDeployArguments,
   COMPOSE_UP_FLAGS,
   withAwaitedCompletions,
   withOnlyServices,
 } from "../../operations/deploy/deploy-arguments.ts";
-import { buildImages } from "../../operations/images/build.ts";
+import { type DeployFlags, deployStack } from "../../operations/deploy/deploy.ts";
 import { EXPIRES_FLAG } from "../../operations/deploy/preview.ts";
 import { readSecrets } from "../../operations/deploy/secrets.ts";
-import { createStaleImageWarner } from "../../operations/images/stale-images.ts";
 import { warnOfSourceMounts } from "../../operations/deploy/source-mounts.ts";
+import { buildImages } from "../../operations/images/build.ts";
+import { createStaleImageWarner } from "../../operations/images/stale-images.ts";
+import {
+  COMPOSE_FLAGS,
+  type ComposeResult,
+  createVolumeFinder,
+  readCompose,
+} from "../../operations/load/compose-files.ts";
 import { unlessYes, YES_FLAG } from "../../operations/project/conflict.ts";
-import { withSharedReads } from "../../base/shared-reads.ts";
-import { profilesOf } from "#compose/profiles.ts";
-import { type DeployFlags, deployStack } from "../../operations/deploy/deploy.ts";
+import { confirmEnvFiles, describeEnv } from "../../operations/project/env-files.ts";
+import { confirmDeployment } from "../../operations/project/other-project.ts";
+import { completeProjectServiceNames } from "../../operations/project/project.ts";
+import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
 
 /** davit deploy: reads Compose files, shows the plan, applies it, and waits until all services are healthy. */
 export const deploy = buildCommand<DeployFlags, string[], CliContext>({

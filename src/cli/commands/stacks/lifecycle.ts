@@ -7,15 +7,7 @@ import { isJobMode } from "#core/model/services/service-spec.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { isDetached } from "../../base/poll.ts";
-import { hasAttemptFailed } from "../../render/tasks.ts";
-import { confirmRemoval, removeStack, STACK_RM_FLAGS, type StackRmFlags } from "./commands.ts";
-import {
-  withAcceptedVersion,
-  withExpectedVersion,
-  WAIT_FLAGS,
-  type WaitFlags,
-  waitUnlessDetached,
-} from "../../operations/wait/wait.ts";
+import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
 import { findServicesWithChangedConfigs, findUndeclaredVolumes } from "../../operations/project/file-differences.ts";
 import { confirmFolderStack } from "../../operations/project/other-project.ts";
 import {
@@ -26,7 +18,15 @@ import {
   type ProjectFlags,
   requireProject,
 } from "../../operations/project/project.ts";
-import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
+import {
+  withAcceptedVersion,
+  withExpectedVersion,
+  WAIT_FLAGS,
+  type WaitFlags,
+  waitUnlessDetached,
+} from "../../operations/wait/wait.ts";
+import { hasAttemptFailed } from "../../render/tasks.ts";
+import { confirmRemoval, removeStack, STACK_RM_FLAGS, type StackRmFlags } from "./commands.ts";
 
 type Flags = ProjectFlags & YesFlag & Omit<WaitFlags, "waitMonitor">;
 

@@ -4,13 +4,12 @@ import { existsSync } from "node:fs";
 import { basename, join } from "node:path";
 import { buildCommand } from "@stricli/core";
 import type { StackProject } from "#contract/services/service-spec.ts";
-import { relationOf } from "#core/facts/stacks/stack-projects.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { relationOf } from "#core/facts/stacks/stack-projects.ts";
 import { functionStackName, isServerlessFunction } from "#core/model/functions/function.ts";
 import type { CliContext } from "../../base/context.ts";
 import { singleRefArgument } from "../../base/refs.ts";
 import { rollBackService } from "../../operations/deploy/roll-back-service.ts";
-import { ROLLBACK_FLAGS, type RollbackFlags, rollBackStack } from "./commands.ts";
 import { identifyProject } from "../../operations/load/identity.ts";
 import { confirmFolderStack, findRecordedProject } from "../../operations/project/other-project.ts";
 import {
@@ -19,6 +18,7 @@ import {
   findServices,
   PROJECT_ALIASES,
 } from "../../operations/project/project.ts";
+import { ROLLBACK_FLAGS, type RollbackFlags, rollBackStack } from "./commands.ts";
 
 const [NAME_ARGUMENT] = singleRefArgument(
   "NAME",

@@ -5,6 +5,7 @@ import { buildCommand } from "@stricli/core";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
 import { completeNodeNames, NODE_REF } from "../../base/refs.ts";
+import { clientAvoiding } from "../../operations/standby/other-coordinator.ts";
 import {
   explainBrokenConnection,
   installStandby,
@@ -12,7 +13,6 @@ import {
   waitUntilSettled,
 } from "../../operations/standby/settle.ts";
 import { progressPrinter } from "../../operations/standby/wait.ts";
-import { clientAvoiding } from "../../operations/standby/other-coordinator.ts";
 
 const standbyAdd = buildCommand<{ readonly witness?: string }, [string], CliContext>({
   docs: {

@@ -2,18 +2,18 @@
 // service of a standby: a second coordinator that can take over from the primary coordinator. The primary runs the
 // command as root on a node, through the agent. Both `add` and `rm` can be repeated after an interruption.
 
-import { existsSync, mkdirSync, readdirSync, rmdirSync, rmSync } from "node:fs";
 import { execFileSync } from "node:child_process";
+import { existsSync, mkdirSync, readdirSync, rmdirSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { buildCommand } from "@stricli/core";
-import packageJson from "../../../../package.json" with { type: "json" };
 import { DavitError } from "#core/base/errors.ts";
 import { MEMBER_FILE, type MemberIdentity } from "#core/pair/pair-record.ts";
 import type { StandbyRemoval, StandbyRemovalResult, StandbySetup, StandbySetupResult } from "#core/pair/set-up.ts";
 import { readFileOrEmpty } from "#ssh/base/local-file.ts";
-import { connectTo } from "../../connection/connect.ts";
+import packageJson from "../../../../package.json" with { type: "json" };
 import { type CliContext, printVerbatim } from "../../base/context.ts";
 import { singleRefArgument } from "../../base/refs.ts";
+import { connectTo } from "../../connection/connect.ts";
 import { installBinary, removeInstalledBinaries } from "../../operations/install/install-binary.ts";
 import {
   enableService,

@@ -7,9 +7,9 @@ import { buildCommand } from "@stricli/core";
 import type { DavitClient } from "#client/types.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { connectTo } from "../../connection/connect.ts";
 import { askConfirmation, askYesNo, type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
+import { connectTo } from "../../connection/connect.ts";
 import { restoreData } from "../../operations/install/restore-data.ts";
 import {
   findSystemdService,

@@ -3,11 +3,11 @@
 
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { hashBytes, readDiskFile } from "#compose-disk/read-file.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { type UsedSecret, usedSecrets } from "#swarm-import/data.ts";
 import { type Files, filesOf, findRefusals } from "#swarm-import/files.ts";
 import { translateSwarm } from "#swarm-import/translate.ts";
-import { hashBytes, readDiskFile } from "#compose-disk/read-file.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { parseManager, readSwarm } from "./read-swarm.ts";
 import { renderReport, REPORT_TITLE } from "./report.ts";

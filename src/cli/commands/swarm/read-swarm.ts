@@ -8,8 +8,8 @@ import { text } from "node:stream/consumers";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { SwarmNetwork, SwarmService } from "#docker-api/swarm-types.ts";
 import { attachmentsOf, type Swarm } from "#swarm-import/swarm.ts";
-import { openSocket, withSshHint } from "../../connection/connect.ts";
 import { type CliContext, delay } from "../../base/context.ts";
+import { openSocket, withSshHint } from "../../connection/connect.ts";
 
 const DOCKER_SOCKET = "/var/run/docker.sock";
 /**

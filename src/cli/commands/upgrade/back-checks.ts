@@ -2,8 +2,8 @@
 
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { redirectsOrCompresses } from "#core/model/network/ingress.ts";
 import { type Build, supports } from "#core/model/features.ts";
+import { redirectsOrCompresses } from "#core/model/network/ingress.ts";
 import { findUnsupportedFeature } from "#core/protocol/agent-features.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { findVolumeProblems, mountWarnings, volumeWarnings } from "./back-volumes.ts";

@@ -4,11 +4,11 @@
 
 import { statSync } from "node:fs";
 import { buildCommand } from "@stricli/core";
-import packageJson from "../../../../package.json" with { type: "json" };
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { type Architecture, architectureOf } from "#ssh/preflight/architecture.ts";
+import packageJson from "../../../../package.json" with { type: "json" };
 import {
   type CliContext,
   askConfirmation,
@@ -19,7 +19,6 @@ import {
 } from "../../base/context.ts";
 import { booleanFlag, repeatableFlag, stringFlag } from "../../base/flags.ts";
 import { isDetached, poll } from "../../base/poll.ts";
-import { checkNoEdgeNodes, checkServicesSupported, checkVolumesStaySafe, throwIfStandbyExists } from "./back-checks.ts";
 import { findBinary, type TargetBinary } from "../../operations/install/binaries.ts";
 import {
   type CoordinatorInstallation,
@@ -31,6 +30,9 @@ import {
   startCoordinator,
   downgradeCoordinator,
 } from "../../operations/install/coordinator-host.ts";
+import { uploadOtherArchitectures } from "../../operations/install/other-architectures.ts";
+import { tableWidth } from "../../render/table.ts";
+import { checkNoEdgeNodes, checkServicesSupported, checkVolumesStaySafe, throwIfStandbyExists } from "./back-checks.ts";
 import { type LoginFlags, NodeUpgrader } from "./nodes.ts";
 import { PairUpgrade, requireUpgradedStandby } from "./pair.ts";
 import {
@@ -42,8 +44,6 @@ import {
   throwIfProblems,
 } from "./plan.ts";
 import { renderPlan } from "./render-plan.ts";
-import { tableWidth } from "../../render/table.ts";
-import { uploadOtherArchitectures } from "../../operations/install/other-architectures.ts";
 
 /** How long to wait for the coordinator to respond after its restart. */
 const COORDINATOR_TIMEOUT_MS = 15_000;

@@ -2,9 +2,9 @@
 
 import type { DavitClient } from "#client/types.ts";
 import type { JoinRequest, NodeLogin, NodeView } from "#contract/nodes/nodes.ts";
-import { joinUserOf } from "#core/facts/services/legacy-texts.ts";
 import type { ErrorDetail } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { joinUserOf } from "#core/facts/services/legacy-texts.ts";
 import type { CliContext } from "../../base/context.ts";
 import { JoinProgressPrinter } from "../../operations/nodes/join-progress.ts";
 import { JoinPrompts } from "../../operations/nodes/join-prompts.ts";

@@ -6,18 +6,18 @@
 // no progress is stored.
 
 import { listIfSupported } from "#client/client.ts";
-import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { type Architecture, architectureOf } from "#ssh/preflight/architecture.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { poll } from "../../base/poll.ts";
-import { notCompleteError, progressPrinter, waitForPair } from "../../operations/standby/wait.ts";
+import type { TargetBinary } from "../../operations/install/binaries.ts";
 import type { CoordinatorInstallation } from "../../operations/install/coordinator-host.ts";
+import { notCompleteError, progressPrinter, waitForPair } from "../../operations/standby/wait.ts";
 import type { NodeUpgrader } from "./nodes.ts";
 import { canSwitch, findOtherMemberProblem, needsSwitch, type Pair, planPair } from "./pair-plan.ts";
 import { type CoordinatorStep, throwIfProblems } from "./plan.ts";
-import type { TargetBinary } from "../../operations/install/binaries.ts";
 
 /** How long the check waits for members that have just restarted, for example after `apt` or an interrupted upgrade. */
 const PAIRING_TIMEOUT_MS = 20_000;

@@ -4,8 +4,8 @@ import type { NodeView } from "#contract/nodes/nodes.ts";
 import { DavitError, type ErrorDetail } from "#core/base/errors.ts";
 import { supports } from "#core/model/features.ts";
 import { type Architecture, architectureOf } from "#ssh/preflight/architecture.ts";
-import type { CoordinatorInstallation, FormatVersions } from "../../operations/install/coordinator-host.ts";
 import type { TargetBinary } from "../../operations/install/binaries.ts";
+import type { CoordinatorInstallation, FormatVersions } from "../../operations/install/coordinator-host.ts";
 
 /** Free disk space that must remain after the binary is copied. */
 const RESERVED_DISK_BYTES = 64 * 1024 * 1024;

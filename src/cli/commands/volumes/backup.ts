@@ -2,6 +2,7 @@
 // `davit volume restore` shares their flags, and waits in the same way.
 
 import { buildCommand } from "@stricli/core";
+import { formatAge } from "#client/units.ts";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "#contract/volumes/backups.ts";
 import { consistencyLabel } from "#core/backups/consistency.ts";
 import {
@@ -14,17 +15,16 @@ import {
   missingRepositoryHint,
 } from "#core/backups/volume-backups.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { parseDuration } from "../../base/durations.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { waitForOperation } from "../../base/poll.ts";
 import { completeNodeNames, VOLUME_REF } from "../../base/refs.ts";
-import { renderTable, tableWidth, truncate } from "../../render/table.ts";
-import { formatBytes } from "#core/base/format-bytes.ts";
-import { formatAge } from "#client/units.ts";
 import { printTransferOutcome } from "../../operations/volumes/wait-for-transfer.ts";
 import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
+import { renderTable, tableWidth, truncate } from "../../render/table.ts";
 
 /** The maximum width of a failure message in a table. */
 const MAX_MESSAGE_COLUMNS = 60;

@@ -3,6 +3,7 @@
 
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "#client/client.ts";
+import { formatAge } from "#client/units.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "#contract/volumes/volumes.ts";
 import { promotionWarnings, volumesCopiedWith } from "#core/facts/volumes/promotion-warnings.ts";
 import {
@@ -17,19 +18,18 @@ import {
 } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { VOLUME_REF, VOLUME_REFS } from "../../base/refs.ts";
+import { warnIfLeavingHostData, warnOfUnmetConstraints } from "../../operations/volumes/node-change-warnings.ts";
+import { renderDeletions, waitForDeletions } from "../../operations/volumes/pending-deletions.ts";
+import { waitForTransfer } from "../../operations/volumes/wait-for-transfer.ts";
+import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
 import { renderTable, tableWidth } from "../../render/table.ts";
-import { formatAge } from "#client/units.ts";
 import { renderBackup, volumeBackup, volumeSnapshots } from "./backup.ts";
-import { volumeExport, volumeImport, volumeMove } from "./data.ts";
 import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
+import { renderLastUse, renderSize, withNotes } from "./copy-labels.ts";
+import { volumeExport, volumeImport, volumeMove } from "./data.ts";
+import { volumePrune } from "./prune.ts";
 import { volumeRestore } from "./restore.ts";
 import { volumeUse } from "./use.ts";
-import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
-import { warnIfLeavingHostData, warnOfUnmetConstraints } from "../../operations/volumes/node-change-warnings.ts";
-import { renderLastUse, renderSize, withNotes } from "./copy-labels.ts";
-import { renderDeletions, waitForDeletions } from "../../operations/volumes/pending-deletions.ts";
-import { volumePrune } from "./prune.ts";
-import { waitForTransfer } from "../../operations/volumes/wait-for-transfer.ts";
 
 /** davit volume ls */
 const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({

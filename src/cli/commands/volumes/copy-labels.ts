@@ -1,9 +1,9 @@
 // Describes one copy of a volume's data by its size and last use. `davit volume ls` and `davit volume prune` use the
 // same words, so that a user recognises what will be deleted.
 
+import { formatAge } from "#client/units.ts";
 import type { VolumeSizeView, VolumeView } from "#contract/volumes/volumes.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
-import { formatAge } from "#client/units.ts";
 
 export function withNotes(label: string, ...notes: readonly (string | undefined)[]): string {
   const text = notes.filter((note) => note !== undefined).join(", ");

@@ -2,17 +2,17 @@
 // between its nodes.
 
 import { buildCommand } from "@stricli/core";
+import type { EventView } from "#contract/cluster/system.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
-import { describeOutsidePaths } from "#core/facts/volumes/outside-paths.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { describeOutsidePaths } from "#core/facts/volumes/outside-paths.ts";
 import { validateTarStream } from "#core/protocol/tar-validation.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { completeNodeNames, optionalRefArgument, VOLUME_REF } from "../../base/refs.ts";
-import { TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../../operations/wait/wait.ts";
 import { warnIfTargetHasBackups, warnIfLeavingHostFolders } from "../../operations/volumes/node-change-warnings.ts";
-import type { EventView } from "#contract/cluster/system.ts";
 import { type TransferWaitFlags, waitForTransfer } from "../../operations/volumes/wait-for-transfer.ts";
+import { TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../../operations/wait/wait.ts";
 
 const SOURCE_NODE_FLAG = stringFlag("NODE", "node to read the data from; needed if several nodes have data");
 const TARGET_NODE_FLAG = stringFlag(

@@ -2,11 +2,8 @@
 // refuses those that the user has not accepted.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "#core/base/errors.ts";
-import { type CliContext, askConfirmation, printInfo, printResult } from "../../base/context.ts";
-import { booleanFlag, stringFlag } from "../../base/flags.ts";
-import { variadicRefArgument, completeVolumeNames } from "../../base/refs.ts";
 import { formatAge } from "#client/units.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { type Deletion, risksOfDeletion } from "#core/volumes/check-deletion.ts";
 import { isNodeReady, worstRiskAbove } from "#core/volumes/data-risk.ts";
 import {
@@ -15,11 +12,14 @@ import {
   riskAcceptedByPrune,
   selectForPrune,
 } from "#core/volumes/prune-selection.ts";
-import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
+import { type CliContext, askConfirmation, printInfo, printResult } from "../../base/context.ts";
+import { booleanFlag, stringFlag } from "../../base/flags.ts";
+import { variadicRefArgument, completeVolumeNames } from "../../base/refs.ts";
+import { waitForDeletions } from "../../operations/volumes/pending-deletions.ts";
 import { readRisks, type RiskReport } from "../../operations/volumes/read-risks.ts";
 import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
+import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
 import { renderLastUse, renderSize, withNotes } from "./copy-labels.ts";
-import { waitForDeletions } from "../../operations/volumes/pending-deletions.ts";
 
 type PruneFlags = {
   readonly detach: boolean;

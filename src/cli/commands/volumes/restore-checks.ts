@@ -4,8 +4,8 @@ import { formatAge } from "#client/units.ts";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "#contract/volumes/backups.ts";
 import { consistencyWarning, newestOfOneMoment } from "#core/backups/consistency.ts";
 import { isSameSnapshot } from "#core/backups/volume-backups.ts";
-import { EARLIER_DATA_NOTE } from "#core/facts/volumes/restore-warnings.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { EARLIER_DATA_NOTE } from "#core/facts/volumes/restore-warnings.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 
 export type BackupChoice = { readonly snapshot?: string; readonly node?: string; readonly from?: BackupSourceRequest };

@@ -4,13 +4,19 @@
 import { buildCommand } from "@stricli/core";
 import type { VolumeBackupView } from "#contract/volumes/backups.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
-import { restoreDataWarnings } from "#core/facts/volumes/restore-warnings.ts";
 import { DavitError, ignoreNotFound } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { restoreDataWarnings } from "#core/facts/volumes/restore-warnings.ts";
 import { checkServicesWait, isBeyondRecovery, mayAdoptOldData } from "#core/volumes/restore-together.ts";
 import { askConfirmation, type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { VOLUME_REFS } from "../../base/refs.ts";
+import {
+  warnIfLeavingHostData,
+  warnIfTargetHasBackups,
+  warnOfUnmetConstraints,
+} from "../../operations/volumes/node-change-warnings.ts";
+import { printTransferOutcome, waitForData, waitForServicesOf } from "../../operations/volumes/wait-for-transfer.ts";
 import {
   BACKUP_WAIT_FLAGS,
   type BackupWaitFlags,
@@ -23,13 +29,7 @@ import {
   waitForRun,
 } from "./backup.ts";
 import { DELETE_PREVIOUS_FLAG } from "./data.ts";
-import {
-  warnIfLeavingHostData,
-  warnIfTargetHasBackups,
-  warnOfUnmetConstraints,
-} from "../../operations/volumes/node-change-warnings.ts";
 import { type BackupChoice, checkBackup } from "./restore-checks.ts";
-import { printTransferOutcome, waitForData, waitForServicesOf } from "../../operations/volumes/wait-for-transfer.ts";
 
 type RestoreFlags = BackupWaitFlags &
   SourceFlags & {

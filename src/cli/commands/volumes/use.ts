@@ -16,17 +16,17 @@ import {
 } from "#core/volumes/same-moment.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
-import { nodeWithoutCoordinator, useLocalVolume } from "../../operations/nodes/local-node.ts";
 import { VOLUME_REF } from "../../base/refs.ts";
-import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
-import { renderLastUse, withNotes } from "./copy-labels.ts";
+import { nodeWithoutCoordinator, useLocalVolume } from "../../operations/nodes/local-node.ts";
+import { warnIfLeavingHostData } from "../../operations/volumes/node-change-warnings.ts";
+import { hasDataGuards } from "../../operations/volumes/read-risks.ts";
 import {
   type TransferWaitFlags,
   waitForServicesOf,
   waitForTransfer,
 } from "../../operations/volumes/wait-for-transfer.ts";
-import { warnIfLeavingHostData } from "../../operations/volumes/node-change-warnings.ts";
-import { hasDataGuards } from "../../operations/volumes/read-risks.ts";
+import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
+import { renderLastUse, withNotes } from "./copy-labels.ts";
 
 type UseFlags = TransferWaitFlags & { readonly node?: string; readonly yes: boolean };
 

@@ -1,9 +1,9 @@
 // Reads and describes the lifetime and role of a token or of an invitation to the dashboard.
 
 import type { TokenView } from "#contract/access/access.ts";
+import { parseDurationMs } from "#core/base/duration.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
-import { parseDurationMs } from "#core/base/duration.ts";
 
 /**
  * Warns that a deployer token without `--confined` can become root on the nodes. Users expect an admin to have root

@@ -1,12 +1,12 @@
 // Handles the arguments that `davit deploy` shares with `docker compose up`: service names, --no-deps, and Compose
 // flags that request behaviour that is already davit's default. Pure.
 
-import { selectServices, usedSecretNames } from "#core/facts/stacks/select-services.ts";
-import { awaitedCompletions } from "#core/facts/services/completion.ts";
 import { closestMatch } from "#core/base/closest-match.ts";
 import { DavitError } from "#core/base/errors.ts";
-import type { ComposeResult } from "../load/compose-files.ts";
+import { awaitedCompletions } from "#core/facts/services/completion.ts";
+import { selectServices, usedSecretNames } from "#core/facts/stacks/select-services.ts";
 import { booleanFlag } from "../../base/flags.ts";
+import type { ComposeResult } from "../load/compose-files.ts";
 
 export const COMPOSE_UP_FLAGS = {
   noDeps: booleanFlag("with SERVICE: leave out the services that must complete before it"),

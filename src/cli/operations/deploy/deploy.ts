@@ -1,15 +1,18 @@
 // Sends a loaded stack, prints the plan and waits for the services. Stacks and functions are both deployed this way.
 
+import { withSourceLocations } from "#compose/error-locations.ts";
+import type { MapNode } from "#compose/tree/node.ts";
+import type { ProgressView } from "#contract/cluster/system.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
-import type { ProgressView } from "#contract/cluster/system.ts";
-import type { MapNode } from "#compose/tree/node.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { isJobMode, type StackSpec } from "#core/model/services/service-spec.ts";
-import type { ComposeFlags, ComposeResult } from "../load/compose-files.ts";
 import { type CliContext, printTargetCluster, printInfo, printResult, printJson } from "../../base/context.ts";
-import { requireFunctionSupport } from "../project/find-functions.ts";
 import { isDetached } from "../../base/poll.ts";
+import type { ComposeFlags, ComposeResult } from "../load/compose-files.ts";
+import { readGitSource } from "../load/git-source.ts";
+import type { YesFlag } from "../project/conflict.ts";
+import { requireFunctionSupport } from "../project/find-functions.ts";
 import {
   withAcceptedVersion,
   type AwaitedService,
@@ -18,16 +21,13 @@ import {
   waitUnlessDetached,
 } from "../wait/wait.ts";
 import type { ComposeUpFlags } from "./deploy-arguments.ts";
-import { withSourceLocations } from "#compose/error-locations.ts";
-import { readGitSource } from "../load/git-source.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";
 import { lifetimeQuery } from "./preview.ts";
-import { uploadFolders } from "./upload-folders.ts";
-import { createVolumeWarner } from "./unmounted-volumes.ts";
 import { printPorts } from "./print-ports.ts";
 import { renderPlan } from "./render-plan.ts";
 import { renderResult } from "./render-result.ts";
-import type { YesFlag } from "../project/conflict.ts";
+import { createVolumeWarner } from "./unmounted-volumes.ts";
+import { uploadFolders } from "./upload-folders.ts";
 
 export type DeployFlags = YesFlag &
   ComposeFlags &

@@ -1,10 +1,11 @@
 // Finds the user's edits of a writable local folder or file, which a deployment sends. If a task has written to the
 // volume, it only names the files that differ: the local folder may be another database.
 
+import { hashBytes } from "#compose-disk/read-file.ts";
 import type { WritableFolder } from "#compose/resources/local-mounts.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
-import { mountPointsIn } from "#core/facts/volumes/sent-files.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import { mountPointsIn } from "#core/facts/volumes/sent-files.ts";
 import type { StackSpec, VolumeSpec } from "#core/model/services/service-spec.ts";
 import {
   compareFolder,
@@ -13,10 +14,9 @@ import {
   listEntries,
   type ListedFile,
 } from "#core/volumes/folder-changes.ts";
-import { hashBytes } from "#compose-disk/read-file.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
-import type { FolderCopy } from "./import-folder.ts";
 import { describeConflict } from "./folder-conflict.ts";
+import type { FolderCopy } from "./import-folder.ts";
 
 export type FolderPlan = {
   /** A folder has a digest if its volume has the local files, or is to get them. */

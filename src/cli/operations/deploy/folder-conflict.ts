@@ -2,9 +2,9 @@
 // a task may have changed too gets a command of its own, because sending it destroys that change.
 
 import { posix } from "node:path";
+import { quoteWord } from "#core/base/shell-word.ts";
 import { awaitedCompletions } from "#core/facts/services/completion.ts";
 import { isJobMode, type StackSpec } from "#core/model/services/service-spec.ts";
-import { quoteWord } from "#core/base/shell-word.ts";
 import type { FolderVerdict } from "#core/volumes/folder-changes.ts";
 import type { CliContext } from "../../base/context.ts";
 import type { FolderCopy } from "./import-folder.ts";

@@ -2,10 +2,10 @@
 // step, a newer CLI could not deploy a Compose file that worked before.
 
 import type { DavitClient } from "#client/types.ts";
-import { supports } from "#core/model/features.ts";
-import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { supports } from "#core/model/features.ts";
 import { isProgram } from "#core/model/services/program.ts";
+import type { StackSpec } from "#core/model/services/service-spec.ts";
 
 export async function withoutUnsupportedFields(client: DavitClient, spec: StackSpec): Promise<StackSpec> {
   await requireProgramSupport(client, spec);

@@ -1,8 +1,8 @@
 // Defines the deploy flag `--expires`. The flag creates a preview: a stack that davit removes after the given time.
 
 import type { DavitClient } from "#client/types.ts";
-import { DavitError } from "#core/base/errors.ts";
 import { parseDurationMs } from "#core/base/duration.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { supports } from "#core/model/features.ts";
 import { parsedFlag } from "../../base/flags.ts";
 

@@ -1,8 +1,8 @@
 // Renders the last line of a deployment that has succeeded: how long it took, and where the stack answers. Pure.
 
+import type { ProgressView } from "#contract/cluster/system.ts";
 import type { IngressSpec } from "#contract/services/ingress-spec.ts";
 import type { ServiceView } from "#contract/services/services.ts";
-import type { ProgressView } from "#contract/cluster/system.ts";
 import { withBrackets } from "#core/base/ip-address.ts";
 import { isAnyAddress } from "#core/model/network/published-port.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";

@@ -5,9 +5,9 @@ import { posix } from "node:path";
 import type { BuildSpec } from "#compose/spec/build.ts";
 import { type ComposeNode, get, mapAt, type Problem, renderProblem } from "#compose/tree/node.ts";
 import { absolutePath } from "#compose/tree/paths.ts";
-import type { ComposeResult } from "../load/compose-files.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { parseCopies, readDockerfile } from "../images/dockerfile.ts";
+import type { ComposeResult } from "../load/compose-files.ts";
 
 export function warnOfSourceMounts(context: CliContext, compose: ComposeResult): void {
   for (const build of compose.builds)

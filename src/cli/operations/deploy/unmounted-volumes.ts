@@ -6,9 +6,9 @@ import type { UnmountedVolumeView } from "#contract/services/images.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
 import { passesOnImageVolumes, tyingImagePaths } from "#core/facts/volumes/image-volumes.ts";
+import { isImageVolumeName } from "#core/model/services/mounts.ts";
 import { isJobMode, type ServiceSpec, type StackSpec } from "#core/model/services/service-spec.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
-import { isImageVolumeName } from "#core/model/services/mounts.ts";
 
 /** Call it before the deployment. Call the result with the plan, and again when the new tasks run. */
 export async function createVolumeWarner(

@@ -2,13 +2,13 @@
 // such folder in the same way as a pushed image.
 
 import { DavitError } from "#core/base/errors.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { supports } from "#core/model/features.ts";
 import { functionHas } from "#core/model/functions/function-files.ts";
 import { blobsOf, type ImageBlob, totalBytes } from "#core/model/services/image.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { type PackedFolder, storedFoldersOf } from "#core/model/volumes/stored-folder.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
-import { formatBytes } from "#core/base/format-bytes.ts";
 
 const CHUNK_BYTES = 256 * 1024;
 

@@ -4,12 +4,12 @@
 import { existsSync } from "node:fs";
 import { listIfSupported } from "#client/client.ts";
 import type { BuildSpec } from "#compose/spec/build.ts";
+import type { VersionView } from "#contract/cluster/system.ts";
 import type { ImageView } from "#contract/services/images.ts";
 import type { ImageBuild } from "#contract/services/service-spec.ts";
 import type { ServiceView } from "#contract/services/services.ts";
-import type { VersionView } from "#contract/cluster/system.ts";
-import { parseImageName } from "#core/commands/images/images.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { parseImageName } from "#core/commands/images/images.ts";
 import { supports } from "#core/model/features.ts";
 import {
   isClusterImage,
@@ -21,12 +21,12 @@ import {
 import { type StackSpec, withImage } from "#core/model/services/service-spec.ts";
 import { matchesStack, otherStackError } from "#core/model/services/stack-name.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
-import { deployedDigest } from "./pushed-digests.ts";
-import type { UploadedImage } from "./upload.ts";
-import { buildImage, newPrivateTag, pushToRegistry, removePrivateTags } from "./docker-build.ts";
 import { readGitSource } from "../load/git-source.ts";
+import { buildImage, newPrivateTag, pushToRegistry, removePrivateTags } from "./docker-build.ts";
+import { deployedDigest } from "./pushed-digests.ts";
 import { prepareSourcesHash } from "./sources-hash.ts";
 import { findOneOffImages } from "./stale-images.ts";
+import type { UploadedImage } from "./upload.ts";
 
 type BuildFlags = { readonly build: boolean; readonly dryRun: boolean; readonly isOneOff?: true };
 

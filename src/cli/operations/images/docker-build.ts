@@ -7,8 +7,8 @@ import { randomUUID } from "node:crypto";
 import type { BuildSpec } from "#compose/spec/build.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
-import { tryDocker } from "./local-docker.ts";
 import { dockerfilePath } from "./dockerfile.ts";
+import { tryDocker } from "./local-docker.ts";
 import { parsePushedDigest } from "./pushed-digests.ts";
 
 /**

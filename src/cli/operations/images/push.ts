@@ -5,8 +5,9 @@ import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { NodeView } from "#contract/nodes/nodes.ts";
-import { parseImageName } from "#core/commands/images/images.ts";
 import { DavitError, reasonOf, rethrowAsTooOld } from "#core/base/errors.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
+import { parseImageName } from "#core/commands/images/images.ts";
 import { isImageName } from "#core/model/services/image-name.ts";
 import { shortReference } from "#core/model/services/image.ts";
 import { type Archive, type ArchivedImage, readArchive } from "#images/read-archive.ts";
@@ -14,7 +15,6 @@ import { receivePush } from "#images/receive-push.ts";
 import type { ByteStream } from "#images/streams.ts";
 import { SkippedLayerError } from "#images/unpacked-files.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
-import { formatBytes } from "#core/base/format-bytes.ts";
 import { createLoopbackPush, inspectImage, isEngineLocal, streamDockerSave } from "./local-docker.ts";
 import { tagImages, type PushedImage, type UploadedImage, uploadImage } from "./upload.ts";
 

@@ -3,12 +3,12 @@
 import { listIfSupported } from "#client/client.ts";
 import type { BuildSpec } from "#compose/spec/build.ts";
 import type { ImageView } from "#contract/services/images.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import { normalizeImageName } from "#core/model/services/image.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { findRecordedProject } from "../project/other-project.ts";
 import { createSourcesHasher } from "./sources-hash.ts";
-import type { ServiceView } from "#contract/services/services.ts";
 
 /**
  * Returns the names of the images from `davit run --build` that a deployment must not use. It may use one only if --build

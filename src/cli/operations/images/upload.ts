@@ -3,11 +3,11 @@
 
 import type { ImageView } from "#contract/services/images.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { blobsOf, type ImageBlob, type ImageContent, totalBytes } from "#core/model/services/image.ts";
 import { type ByteStream, gzipped } from "#images/streams.ts";
 import { type CliContext, printInfo, delay } from "../../base/context.ts";
 import { LiveLines } from "../../render/live.ts";
-import { formatBytes } from "#core/base/format-bytes.ts";
 
 /** Compression level, the same as in `docker push`. */
 const GZIP_LEVEL = 6;

@@ -4,14 +4,14 @@
 
 import { DavitError } from "#core/base/errors.ts";
 import type { ExecOptions, HostCommands } from "#ports/host-shell.ts";
-import type { CoordinatorAddress } from "../../connection/connect.ts";
-import { DATA_DIR, OPTIONS_FILE, RESTART_DROP_IN, UNIT_NAME } from "./unit.ts";
 import { scriptArgv, withVariables } from "#ssh/base/script.ts";
 import writeFilesScript from "#ssh/scripts/write-files.sh" with { type: "text" };
-import downgradeScript from "./downgrade-coordinator.sh" with { type: "text" };
-import inspectScript from "./inspect-coordinator.sh" with { type: "text" };
 import { LOCAL_SHELL } from "#ssh/shell/local-shell.ts";
 import type { CoordinatorHost } from "../../base/context.ts";
+import type { CoordinatorAddress } from "../../connection/connect.ts";
+import downgradeScript from "./downgrade-coordinator.sh" with { type: "text" };
+import inspectScript from "./inspect-coordinator.sh" with { type: "text" };
+import { DATA_DIR, OPTIONS_FILE, RESTART_DROP_IN, UNIT_NAME } from "./unit.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 

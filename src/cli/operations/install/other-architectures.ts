@@ -2,8 +2,8 @@
 
 import type { Architecture } from "#ssh/preflight/architecture.ts";
 import type { CoordinatorHost } from "../../base/context.ts";
-import type { CoordinatorInstallation } from "./coordinator-host.ts";
 import type { TargetBinary } from "./binaries.ts";
+import type { CoordinatorInstallation } from "./coordinator-host.ts";
 
 /** Uploads the binaries for nodes with other CPU architectures, next to the coordinator's binary. */
 export async function uploadOtherArchitectures(

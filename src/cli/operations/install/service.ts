@@ -9,9 +9,9 @@ import type { StandbyView } from "#contract/cluster/standby.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { renameDurably, syncPath } from "#disk/sync.ts";
 import { readFileOrEmpty } from "#ssh/base/local-file.ts";
-import { connectTo } from "../../connection/connect.ts";
 import { type CliContext, printResult } from "../../base/context.ts";
 import { poll } from "../../base/poll.ts";
+import { connectTo } from "../../connection/connect.ts";
 import { DATA_DIR, type Machine, OPTIONS_FILE, parseServiceOptions, UNIT_NAME, type UpFlags } from "./unit.ts";
 
 export const UNIT_PATH = `/etc/systemd/system/${UNIT_NAME}`;

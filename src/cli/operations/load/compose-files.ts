@@ -3,27 +3,27 @@
 
 import { existsSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
+import { hashBytes, readDiskFile } from "#compose-disk/read-file.ts";
+import type { SourceFile } from "#compose/assemble.ts";
 import type { LoadResult, LoadInput } from "#compose/load.ts";
-import type { BuildSpec } from "#compose/spec/build.ts";
-import type { SecretSource } from "#compose/resources/secrets.ts";
 import type { DeployedPaths, WritableFolder } from "#compose/resources/local-mounts.ts";
+import type { SecretSource } from "#compose/resources/secrets.ts";
+import type { BuildSpec } from "#compose/spec/build.ts";
 import { textOfFile } from "#compose/tree/disk.ts";
 import { parseEnvFile } from "#compose/tree/env-file.ts";
-import type { SourceFile } from "#compose/assemble.ts";
 import type { Variables } from "#compose/tree/interpolate.ts";
 import type { MapNode, Problem } from "#compose/tree/node.ts";
-import type { LocalProject } from "#core/facts/stacks/stack-projects.ts";
 import { DavitError } from "#core/base/errors.ts";
+import type { LocalProject } from "#core/facts/stacks/stack-projects.ts";
 import { supports } from "#core/model/features.ts";
 import { START_AUTO } from "#core/model/functions/function-files.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
-import type { PackedFolder } from "#core/model/volumes/stored-folder.ts";
 import { isStackName, STACK_NAME_RULE } from "#core/model/services/stack-name.ts";
-import { readContexts } from "../../connection/saved-contexts.ts";
-import { hashBytes, readDiskFile } from "#compose-disk/read-file.ts";
+import type { PackedFolder } from "#core/model/volumes/stored-folder.ts";
+import type { BundleResult } from "#function-build/bundle.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { repeatableFlag, stringFlag } from "../../base/flags.ts";
-import type { BundleResult } from "#function-build/bundle.ts";
+import { readContexts } from "../../connection/saved-contexts.ts";
 import { type DeployedForms, findDeployedForms, loadInDeployedForms } from "./function-forms.ts";
 import { identifyProject } from "./identity.ts";
 

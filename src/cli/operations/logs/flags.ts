@@ -1,10 +1,10 @@
 // Defines the flags of the commands that show logs, and converts them to the API's query.
 
 import type { LogQuery } from "#client/types.ts";
-import { compilePattern, toLogTime } from "#core/logs/line-filter.ts";
-import { DavitError } from "#core/base/errors.ts";
 import { parseDurationMs } from "#core/base/duration.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { compilePattern, toLogTime } from "#core/logs/line-filter.ts";
 import { booleanFlag, parsedFlag } from "../../base/flags.ts";
 import { parseLocalTimeMs } from "../../base/times.ts";
 

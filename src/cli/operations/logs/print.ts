@@ -4,8 +4,8 @@
 import type { DavitClient, LogQuery } from "#client/types.ts";
 import type { LogLine, LogMessage } from "#contract/services/tasks.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
-import { createColorizer } from "../../render/color.ts";
 import { sanitize, sanitizeKeepingStyles, toSafeJson } from "../../base/sanitize.ts";
+import { createColorizer } from "../../render/color.ts";
 import { type LogFlags, readsHistory, toLogQuery } from "./flags.ts";
 
 export type OpenLogStream = (

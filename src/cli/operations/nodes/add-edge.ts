@@ -4,22 +4,22 @@
 
 import type { DavitClient } from "#client/types.ts";
 import type { JoinProgress, JoinRequest, NodeView } from "#contract/nodes/nodes.ts";
-import { nodeNameOfHost } from "#core/commands/nodes/add-node.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { nodeNameOfHost } from "#core/commands/nodes/add-node.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
-import { ensureBinary } from "#ssh/install/agent.ts";
-import { type Architecture, architectureOfHost } from "#ssh/preflight/architecture.ts";
-import { compressBinary, type CompressibleBinary, hashOfFile } from "#ssh/install/binary.ts";
-import { parseNodeFile } from "#ssh/host-files/node-file.ts";
+import { NODE_FILE } from "#ssh/base/paths.ts";
 import { createStepRunner } from "#ssh/base/steps.ts";
-import { connectStep, openRootShell } from "#ssh/shell/user-connection.ts";
 import type { UserRoute } from "#ssh/config/resolve.ts";
-import type { AskPassphrase } from "#ssh/keys/keyring.ts";
-import { userLoginsOf } from "#ssh/shell/user-logins.ts";
+import { parseNodeFile } from "#ssh/host-files/node-file.ts";
+import { ensureBinary } from "#ssh/install/agent.ts";
+import { compressBinary, type CompressibleBinary, hashOfFile } from "#ssh/install/binary.ts";
 import { createCoordinatorCalls } from "#ssh/invitation/coordinator-calls.ts";
 import { joinDevice } from "#ssh/invitation/join-device.ts";
 import { decodeToken } from "#ssh/invitation/token.ts";
-import { NODE_FILE } from "#ssh/base/paths.ts";
+import type { AskPassphrase } from "#ssh/keys/keyring.ts";
+import { type Architecture, architectureOfHost } from "#ssh/preflight/architecture.ts";
+import { connectStep, openRootShell } from "#ssh/shell/user-connection.ts";
+import { userLoginsOf } from "#ssh/shell/user-logins.ts";
 import { type CliContext, delay } from "../../base/context.ts";
 import { findBinary } from "../install/binaries.ts";
 

@@ -1,10 +1,10 @@
 // Finds bound volumes, which are volumes whose data is on only one node. The services that use them stop when that node
 // is drained or removed.
 
-import { leavingAdvice, placeOf } from "#core/facts/volumes/task-data.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { leavingAdvice, placeOf } from "#core/facts/volumes/task-data.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { warnOfUnmountedVolumes } from "../deploy/unmounted-volumes.ts";
 import { warnOfHostFolders } from "../volumes/node-change-warnings.ts";

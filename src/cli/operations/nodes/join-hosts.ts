@@ -4,8 +4,10 @@
 import type { DavitClient } from "#client/types.ts";
 import type { JoinProgress, JoinRequest, NodeView } from "#contract/nodes/nodes.ts";
 import { DavitError, type ErrorDetail, reasonOf } from "#core/base/errors.ts";
-import { type MeshEndpoint, parseMeshEndpoint } from "#core/model/network/mesh-endpoint.ts";
+import { isPrivateIpv4 } from "#core/base/ip-address.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { type MeshEndpoint, parseMeshEndpoint } from "#core/model/network/mesh-endpoint.ts";
+import { isLoopback, type SshServer } from "#ssh/base/target.ts";
 import type { LockedKey, ResolvedTarget, SshFiles } from "#ssh/config/resolve.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
@@ -13,6 +15,7 @@ import { parseLabels } from "../../base/labels.ts";
 import { confirmHostKeys, HostKeyPrompt, newHostKeyOf, withHostKey } from "./host-keys.ts";
 import { JoinProgressPrinter } from "./join-progress.ts";
 import { JoinPrompts } from "./join-prompts.ts";
+import { atServer, joinAtAnyAddress } from "./private-address.ts";
 import {
   confirmReplacement,
   findReplacedNode,
@@ -22,11 +25,8 @@ import {
   printConsequences,
   withoutHostKeys,
 } from "./replace.ts";
-import { UserKeys } from "./user-keys.ts";
-import { isLoopback, type SshServer } from "#ssh/base/target.ts";
-import { atServer, joinAtAnyAddress } from "./private-address.ts";
-import { isPrivateIpv4 } from "#core/base/ip-address.ts";
 import type { SshFlags } from "./ssh-flags.ts";
+import { UserKeys } from "./user-keys.ts";
 
 export type JoinFlags = Omit<SshFlags, "sudoPasswordStdin"> & {
   readonly name?: string;

@@ -2,12 +2,12 @@
 // the finished ones. Otherwise it prints one line per finished step, and a periodic line for slow steps.
 // Without `showsAllSteps`, a host has one line on a terminal, and routine results are not printed.
 
+import { formatDuration } from "#client/units.ts";
 import type { JoinProgress } from "#contract/nodes/nodes.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { sanitize } from "../../base/sanitize.ts";
 import { type Colorize, createColorizer } from "../../render/color.ts";
 import { LiveLines } from "../../render/live.ts";
-import { formatDuration } from "#client/units.ts";
 import { type StatusLine, terminalLines } from "../../render/status-lines.ts";
 
 /** A step's duration is printed only if the step took at least this long. */

@@ -2,11 +2,11 @@
 // over a host of another cluster. Shows one prompt at a time, even when several hosts join at once. An unlocked key is
 // reused for the other hosts.
 
-import { DavitError } from "#core/base/errors.ts";
 import type { JoinRequest } from "#contract/nodes/nodes.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { LockedKey } from "#ssh/config/resolve.ts";
 import type { AskPassphrase } from "#ssh/keys/keyring.ts";
-import { SerialQueue } from "#core/base/serial-queue.ts";
 import { askYesNo, type CliContext, printInfo } from "../../base/context.ts";
 import type { JoinProgressPrinter } from "./join-progress.ts";
 

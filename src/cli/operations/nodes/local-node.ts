@@ -11,8 +11,8 @@ import {
   USE_VOLUME_SOCKET_NAME,
   type WaitingVolume,
 } from "#core/protocol/local-status.ts";
-import { parseNodeFile } from "#ssh/host-files/node-file.ts";
 import { NODE_FILE, RUNTIME_DIR } from "#ssh/base/paths.ts";
+import { parseNodeFile } from "#ssh/host-files/node-file.ts";
 import { type CliContext, printInfo, printJson, printResult } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
 

@@ -3,9 +3,9 @@
 
 import type { JoinRequest } from "#contract/nodes/nodes.ts";
 import { kindOf } from "#core/base/errors.ts";
+import { formatAddress, type SshServer } from "#ssh/base/target.ts";
 import { formatKnownHostsLine } from "#ssh/config/known-hosts.ts";
 import type { Connection } from "#ssh/connection/connection.ts";
-import { formatAddress, type SshServer } from "#ssh/base/target.ts";
 
 export function atServer(request: JoinRequest, { address, hostKey }: SshServer): JoinRequest {
   return {

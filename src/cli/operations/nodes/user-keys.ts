@@ -4,12 +4,12 @@
 
 import type { JoinRequest } from "#contract/nodes/nodes.ts";
 import { DavitError, kindOf } from "#core/base/errors.ts";
+import { isLoopback } from "#ssh/base/target.ts";
 import type { UserRoute } from "#ssh/config/resolve.ts";
 import { hostKeyLine } from "#ssh/keys/host-keys.ts";
 import type { KeyOffer } from "#ssh/keys/offers.ts";
-import { isLoopback } from "#ssh/base/target.ts";
-import { addressesOf } from "../../connection/connect.ts";
 import { askYesNo, type CliContext, printInfo } from "../../base/context.ts";
+import { addressesOf } from "../../connection/connect.ts";
 import type { JoinPrompts } from "./join-prompts.ts";
 
 /** The limit of the API. SSH servers end a login after six keys by default. */

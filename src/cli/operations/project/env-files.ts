@@ -8,9 +8,9 @@ import { RECORDED_ENV_LIMITS } from "#contract/base/constants.ts";
 import type { StackInputs } from "#contract/services/service-spec.ts";
 import { deepEqual } from "#core/base/canonical.ts";
 import { quoteWord } from "#core/base/shell-word.ts";
-import type { ComposeResult } from "../load/compose-files.ts";
 import type { CliContext } from "../../base/context.ts";
 import { toSingleLine } from "../../base/sanitize.ts";
+import type { ComposeResult } from "../load/compose-files.ts";
 import { ask, type Conflict, refusal, warn } from "./conflict.ts";
 import { findRecordedProject } from "./other-project.ts";
 

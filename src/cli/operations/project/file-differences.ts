@@ -1,15 +1,15 @@
 // Compares the deployed stack with the folder's Compose file, for `davit down` and `davit restart`.
 
+import { REDACTED_ID_PREFIX } from "#contract/base/constants.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
-import { usedConfigIds } from "#core/facts/services/used-configs.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { usedConfigIds } from "#core/facts/services/used-configs.ts";
 import type { StackSpec, TaskTemplate, VolumeSpec } from "#core/model/services/service-spec.ts";
 import { storedFoldersOf } from "#core/model/volumes/stored-folder.ts";
-import { createVolumeFinder, hasComposeFile, loadCompose } from "../load/compose-files.ts";
 import type { CliContext } from "../../base/context.ts";
+import { createVolumeFinder, hasComposeFile, loadCompose } from "../load/compose-files.ts";
 import { type ProjectFlags, toComposeFlags } from "./project.ts";
-import { REDACTED_ID_PREFIX } from "#contract/base/constants.ts";
 
 /**
  * Returns the names of the volumes that the Compose file, if there is one, lacks or declares as external. Throws

@@ -5,6 +5,7 @@ import { basename, dirname } from "node:path";
 import type { DavitClient } from "#client/types.ts";
 import type { StackProject } from "#contract/services/service-spec.ts";
 import type { RecordedProjectView } from "#contract/services/stacks.ts";
+import { ignoreNotFound } from "#core/base/errors.ts";
 import {
   type DeployedStack,
   findProjectDifference,
@@ -14,12 +15,11 @@ import {
   relationOf,
   type StackOutline,
 } from "#core/facts/stacks/stack-projects.ts";
-import { ignoreNotFound } from "#core/base/errors.ts";
 import { functionStackName } from "#core/model/functions/function.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
-import { findStackOfFolder } from "../load/compose-files.ts";
 import type { CliContext } from "../../base/context.ts";
 import { sanitize, toSingleLine } from "../../base/sanitize.ts";
+import { findStackOfFolder } from "../load/compose-files.ts";
 import { ask, type Conflict, refusal, warn } from "./conflict.ts";
 import { loadAllProfiles } from "./file-differences.ts";
 import { type ProjectFlags, toComposeFlags } from "./project.ts";

@@ -5,10 +5,10 @@
 import type { ServiceView } from "#contract/services/services.ts";
 import { closestMatch } from "#core/base/closest-match.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { COMPOSE_FLAGS, type ComposeFlags, findStackName } from "../load/compose-files.ts";
 import type { CliContext } from "../../base/context.ts";
 import { stringFlag } from "../../base/flags.ts";
 import { createCompleter, variadicRefArgument } from "../../base/refs.ts";
+import { COMPOSE_FLAGS, type ComposeFlags, findStackName } from "../load/compose-files.ts";
 
 /** The flags that select the stack. */
 export const PROJECT_FLAGS = {

@@ -3,10 +3,10 @@
 // commands that declare that they just read can use it.
 
 import { DavitError } from "#core/base/errors.ts";
-import { findStackWithService } from "../load/compose-files.ts";
 import type { CliContext } from "../../base/context.ts";
 import { exitCodeOf } from "../../base/exit-codes.ts";
 import { variadicRefArgument, singleRefArgument, completeServiceNames } from "../../base/refs.ts";
+import { findStackWithService } from "../load/compose-files.ts";
 import { checkShortName } from "./other-project.ts";
 
 /** What a command can do to the service. */

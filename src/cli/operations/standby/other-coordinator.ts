@@ -2,8 +2,8 @@
 // the primary, and then break off the answer.
 
 import type { DavitClient } from "#client/types.ts";
-import { addressesOf, connectTo, type CoordinatorAddress } from "../../connection/connect.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
+import { addressesOf, connectTo, type CoordinatorAddress } from "../../connection/connect.ts";
 
 /** Returns a client without the node's address, if the cluster has another. It recognises the node by its host key. */
 export async function clientAvoiding(context: CliContext, ref: string): Promise<DavitClient> {

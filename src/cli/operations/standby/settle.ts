@@ -8,8 +8,8 @@ import { DavitError } from "#core/base/errors.ts";
 import { lacksNodesForWitness } from "#core/pair/status.ts";
 import { type CliContext, printResult } from "../../base/context.ts";
 import { renderTable } from "../../render/table.ts";
-import { notCompleteError, progressPrinter, waitForPair } from "./wait.ts";
 import { clientAvoiding } from "./other-coordinator.ts";
+import { notCompleteError, progressPrinter, waitForPair } from "./wait.ts";
 
 /** Returns undefined if the coordinator is too old to have a standby. */
 export async function readStandby(context: CliContext): Promise<StandbyView | undefined> {

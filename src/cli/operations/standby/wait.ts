@@ -1,8 +1,8 @@
 // Shows the progress of the commands that change a pair (the primary coordinator and its standby), and waits for the
 // result.
 
-import type { JoinProgress } from "#contract/nodes/nodes.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
+import type { JoinProgress } from "#contract/nodes/nodes.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { waitForOperation } from "../../base/poll.ts";

@@ -2,11 +2,11 @@
 // constraints that the node does not meet, and of backups on the same node.
 
 import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { writableHostFolders } from "#core/facts/volumes/host-folders.ts";
 import { restoreTargetWarnings } from "#core/facts/volumes/restore-warnings.ts";
-import { DavitError } from "#core/base/errors.ts";
-import { type CliContext, printInfo } from "../../base/context.ts";
 import { placeOf } from "#core/facts/volumes/task-data.ts";
+import { type CliContext, printInfo } from "../../base/context.ts";
 
 /** Leaves out the services that stay on their nodes, and those that are gone. */
 export async function warnOfHostFolders(context: CliContext, refs: readonly string[], node: string): Promise<void> {

@@ -1,10 +1,10 @@
 // Waits for the import, move or restore of a volume's data, and prints how it has ended.
 
+import { formatDuration } from "#client/units.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { type CliContext, printResult } from "../../base/context.ts";
 import { isDetached, waitForOperation } from "../../base/poll.ts";
-import { formatDuration } from "#client/units.ts";
 import { withAcceptedVersion, DEFAULT_TIMEOUT_MS, waitUnlessDetached } from "../wait/wait.ts";
 
 const TRANSFER_END_EVENT_TYPES = ["volume.moved", "volume.imported", "volume.transfer_ended"];

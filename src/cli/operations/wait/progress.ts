@@ -4,10 +4,10 @@
 import type { ProgressView } from "#contract/cluster/system.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { createColorizer } from "../../render/color.ts";
-import { FailedOutput } from "./failed-output.ts";
 import { LiveLines } from "../../render/live.ts";
-import { advance, lineOf, type ServiceTimeline, waitsForOneOf, withoutEarlyFailure } from "./service-timeline.ts";
 import { pipedLine, type StatusLine, terminalLines } from "../../render/status-lines.ts";
+import { FailedOutput } from "./failed-output.ts";
+import { advance, lineOf, type ServiceTimeline, waitsForOneOf, withoutEarlyFailure } from "./service-timeline.ts";
 
 /** A service is late if it has not advanced for this long. A terminal can take a reason back, and a pipe cannot. */
 const LATE_AFTER_MS = { terminal: 3_000, pipe: 10_000 } as const;

@@ -3,8 +3,8 @@
 
 import type { ProgressView } from "#contract/cluster/system.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
-import { formatTaskState, hasAttemptFailed } from "../../render/tasks.ts";
 import { routineMessages } from "#core/model/services/routine-progress.ts";
+import { formatTaskState, hasAttemptFailed } from "../../render/tasks.ts";
 
 /** More names would not fit on the service's line. */
 const MAX_NAMED_NODES = 3;

@@ -2,8 +2,8 @@
 // its line, which gives a reason only if the service is late or failing. Pure.
 
 import type { ProgressView } from "#contract/cluster/system.ts";
-import { type Failure, failureOf, noteOf, statusOf, waitReasonOf } from "./service-status.ts";
 import type { StatusLine } from "../../render/status-lines.ts";
+import { type Failure, failureOf, noteOf, statusOf, waitReasonOf } from "./service-status.ts";
 
 /** Times count from the start of the wait. */
 export type ServiceTimeline = {

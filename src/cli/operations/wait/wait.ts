@@ -1,8 +1,8 @@
 // Waits for services to converge (reach their desired state) and shows their progress. The wait also ends on a failure,
 // a timeout or Ctrl-C. In those cases, the command prints what the user can do next.
 
-import type { ServiceView } from "#contract/services/services.ts";
 import type { ProgressView } from "#contract/cluster/system.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import { type CliContext, printInfo, delay } from "../../base/context.ts";

@@ -9,8 +9,8 @@ import type { Duplex } from "node:stream";
 import { problemOf } from "#api/server/errors.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { Tunnel } from "#core/protocol/tunnel.ts";
 import { waitingHint } from "#core/pair/status.ts";
+import { Tunnel } from "#core/protocol/tunnel.ts";
 import type { Clock } from "#ports/clock.ts";
 import {
   type RequestOrigin,

@@ -1,8 +1,8 @@
 // Reads what a member of a pair (the primary coordinator or its standby) must know about the machine that it runs on.
 
-import { parseNodeFile } from "#ssh/host-files/node-file.ts";
 import { readFileOrEmpty } from "#ssh/base/local-file.ts";
 import { PAIR_MEMBER_SOCKET, NODE_FILE, SSH_USER } from "#ssh/base/paths.ts";
+import { parseNodeFile } from "#ssh/host-files/node-file.ts";
 
 export type Machine = {
   /** Whether this process is the service of `davit install`, which systemd restarts after every exit. */

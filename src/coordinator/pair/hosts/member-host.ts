@@ -8,6 +8,7 @@ import type { ApiServer } from "#api/serve.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { blobsOf } from "#core/model/services/image.ts";
 import type { BlobStore } from "#images/blob-store.ts";
+import { deleteUnusedLayers } from "#images/unused-layers.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import { Loop } from "#ports/loop.ts";
@@ -26,7 +27,6 @@ import {
 } from "./member-socket.ts";
 import { type SshPairNetwork, toPeerStream } from "./network.ts";
 import { standbyView } from "./view.ts";
-import { deleteUnusedLayers } from "#images/unused-layers.ts";
 
 const CLEANUP_INTERVAL_MS = 600_000;
 

@@ -3,18 +3,18 @@
 
 import type { Duplex } from "node:stream";
 import { reasonOf } from "#core/base/errors.ts";
-import { blobsOf, type ImageBlob } from "#core/model/services/image.ts";
 import type { IssuerKey, Node } from "#core/model/records.ts";
+import { blobsOf, type ImageBlob } from "#core/model/services/image.ts";
 import type { State } from "#core/model/world.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import type { PairNetwork, PeerStream } from "#ports/pair.ts";
+import { DialPolicy } from "#ssh/connection/dial-policy.ts";
+import { ConnectionPool } from "#ssh/links/connection-pool.ts";
 import type { MemberStream, NodeLinks } from "#ssh/links/node-links.ts";
 import { openSshConnections, type SharedSsh } from "../../agent-client/ssh-connections.ts";
 import { signerFactory } from "../../keys/start-up.ts";
 import { LayerSender } from "./layers.ts";
 import { type MemberDialer, type MemberRequest, readJsonLine, writeJsonLine } from "./member-socket.ts";
-import { ConnectionPool } from "#ssh/links/connection-pool.ts";
-import { DialPolicy } from "#ssh/connection/dial-policy.ts";
 
 export type SshPairNetwork = PairNetwork & {
   readonly sharedSsh: SharedSsh;

@@ -2,31 +2,31 @@
 // standby's systemd service through the node's agent, so the user needs no SSH login. The primary and the standby are
 // the two members of a pair. An optional third node, the witness, breaks ties. `PairMember` replicates the data.
 
-import packageJson from "../../../../package.json" with { type: "json" };
 import type { StandbyBackend } from "#api/backend/standby-backend.ts";
 import type { JoinProgress } from "#contract/nodes/nodes.ts";
+import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
 import { recordLostStandby } from "#core/commands/cluster/standby-protection.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
 import { nodeSupports } from "#core/model/features.ts";
-import type { ImageBlob } from "#core/model/services/image.ts";
 import type { Node } from "#core/model/records.ts";
+import type { ImageBlob } from "#core/model/services/image.ts";
 import type { World } from "#core/model/world.ts";
 import type { StandbyRemoval, StandbyRemovalResult, StandbySetup, StandbySetupResult } from "#core/pair/set-up.ts";
+import { NoRoomError } from "#images/blob-store.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import type { Log } from "#ports/log.ts";
-import { architectureOf } from "#ssh/preflight/architecture.ts";
-import { uploadBinary } from "#ssh/install/binary.ts";
-import { lastLine } from "#ssh/base/script.ts";
 import { AGENT_BINARY } from "#ssh/base/paths.ts";
+import { lastLine } from "#ssh/base/script.ts";
+import { uploadBinary } from "#ssh/install/binary.ts";
+import { architectureOf } from "#ssh/preflight/architecture.ts";
+import packageJson from "../../../../package.json" with { type: "json" };
 import type { CommitQueue } from "../../base/commit-queue.ts";
 import type { AgentBinaryProvider } from "../../nodes/agent-binary.ts";
 import type { PairMember } from "../member.ts";
 import { inspectMembers } from "./installations.ts";
 import type { Machine } from "./machine.ts";
 import { primaryView } from "./view.ts";
-import { NoRoomError } from "#images/blob-store.ts";
 
 /** The set-up copies a binary and starts a service, which takes long only on a very slow disk. */
 const SETUP_TIMEOUT_MS = 180_000;

@@ -3,8 +3,8 @@
 
 import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { State } from "#core/model/world.ts";
 import { MEMBER_FILE } from "#core/pair/pair-record.ts";
 import type { StandbySetup } from "#core/pair/set-up.ts";

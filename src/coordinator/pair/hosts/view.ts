@@ -1,10 +1,10 @@
 // Builds the API's view of the primary coordinator and its standby. Pure.
 
 import type { StandbyView } from "#contract/cluster/standby.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import type { Node } from "#core/model/records.ts";
 import type { State, World } from "#core/model/world.ts";
 import { describeProblem, type PairProblem, type PairStatus } from "#core/pair/status.ts";

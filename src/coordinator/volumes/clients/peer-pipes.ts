@@ -3,8 +3,8 @@
 // three times as much CPU time.
 
 import { PassThrough } from "node:stream";
-import { siteOf } from "#core/facts/nodes/sites.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { siteOf } from "#core/facts/nodes/sites.ts";
 import type { Node } from "#core/model/records.ts";
 import type { PeerListener, PeerRoute } from "#core/protocol/peer-route.ts";
 import type { Clock } from "#ports/clock.ts";

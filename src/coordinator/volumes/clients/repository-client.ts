@@ -4,8 +4,8 @@
 
 import { posix } from "node:path";
 import { PassThrough } from "node:stream";
-import type { BackupRepository } from "#core/model/volumes/backup-repository.ts";
 import type { Node } from "#core/model/records.ts";
+import type { BackupRepository } from "#core/model/volumes/backup-repository.ts";
 import type { BackupStorage, FailedBackups, VolumeBackup } from "#core/model/volumes/volume-backup.ts";
 import type {
   BackupFolderResponse,
@@ -15,15 +15,15 @@ import type {
   ResticOperation,
   ResticResult,
 } from "#core/protocol/backup-calls.ts";
+import type { MomentOutcome } from "#core/protocol/moment-calls.ts";
 import type { PeerRoute } from "#core/protocol/peer-route.ts";
 import type { VolumeRequest } from "#core/protocol/volume-operations.ts";
 import { AGENT_DIR, CONFIG_DIR, INSTALLED_DATA_DIR, STATE_DIR, USER_HOME } from "#ssh/base/paths.ts";
 import { runToCompletion, type VolumeOperations } from "../../agent-client/volume-operations.ts";
 import type { CopyTransports } from "./copy-passes.ts";
+import type { MomentRepository } from "./moment-snapshot.ts";
 import { installRestic, newestCommonFormat, requireRestic } from "./restic-installation.ts";
 import type { HoldMoment } from "./shared-moments.ts";
-import type { MomentOutcome } from "#core/protocol/moment-calls.ts";
-import type { MomentRepository } from "./moment-snapshot.ts";
 
 /** Folders that cannot hold backups, each with what deletes its files. */
 const DELETED_FOLDERS: readonly (readonly [folder: string, deleter: string])[] = [

@@ -3,6 +3,8 @@
 // of a complete one.
 
 import { foreignSnapshotWarning, newestForeignSnapshot, seenSnapshotIds } from "#core/backups/foreign-snapshots.ts";
+import type { BackupMeasures } from "#core/backups/plan-backup.ts";
+import { recentBackups, withRecentDays } from "#core/backups/recent-backups.ts";
 import {
   emptyVolumeErrorMessage,
   failedSnapshotIds,
@@ -11,16 +13,14 @@ import {
   NO_REPOSITORY_PATTERN,
   WRONG_PASSWORD_ADVICE,
 } from "#core/backups/volume-backups.ts";
-import type { BackupMeasures } from "#core/backups/plan-backup.ts";
-import { recentBackups, withRecentDays } from "#core/backups/recent-backups.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { Node } from "#core/model/records.ts";
 import type { BackupStorage, Snapshot, SnapshotResult } from "#core/model/volumes/volume-backup.ts";
 import type { Retention, SnapshotRequest } from "#core/protocol/backup-calls.ts";
-import type { BackupTarget, RepositoryClient } from "./repository-client.ts";
-import { cleanSecrets, legacyPassword, passwordsOf } from "./restic-secrets.ts";
 import type { VerifyOptions, VerifyResult } from "#core/protocol/verify-calls.ts";
 import { type CreatedSnapshot, createSnapshotOfMoment, type MomentRepository } from "./moment-snapshot.ts";
+import type { BackupTarget, RepositoryClient } from "./repository-client.ts";
+import { cleanSecrets, legacyPassword, passwordsOf } from "./restic-secrets.ts";
 import type { ReadAtOneMoment } from "./shared-moments.ts";
 
 /**

@@ -6,12 +6,12 @@ import { parseStagingName, stagingName } from "#core/model/volumes/staging-volum
 import { withholdEndUntilSuccess } from "#core/protocol/tar-validation.ts";
 import type { VolumeRequest } from "#core/protocol/volume-operations.ts";
 import type { CopyNames, DeletePreviousOptions, ImportedArchive } from "#core/protocol/volume-transfer-calls.ts";
+import { type ListedFile, MAX_LISTING_BYTES } from "#core/volumes/folder-changes.ts";
 import { continuedOldCopies, listVolumes, volumeSizes } from "#ssh/host-data/host-volumes.ts";
 import type { HostStream } from "../../agent-client/host-stream.ts";
 import { runToCompletion } from "../../agent-client/volume-operations.ts";
 import { type CopyTransports, runPass, verifyCopy } from "./copy-passes.ts";
 import type { NodePipe } from "./legacy-pipe.ts";
-import { type ListedFile, MAX_LISTING_BYTES } from "#core/volumes/folder-changes.ts";
 
 export type VolumeClient = {
   /**

@@ -1,10 +1,10 @@
 // Calls a node's agent to list its volumes, to update a volume's history, and to swap newly copied data into a volume.
 // The history is stored with the data and shows whether that data is current.
 
-import type { DataHistory } from "#core/model/volumes/data-history.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { nodeSupports } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
+import type { DataHistory } from "#core/model/volumes/data-history.ts";
 import type { State } from "#core/model/world.ts";
 import type {
   ActivateRequest,

@@ -6,10 +6,10 @@ import { PassThrough } from "node:stream";
 import { reasonOf } from "#core/base/errors.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
-import { acceptArgv, connectArgv } from "./direct-scripts.ts";
 import type { SshKeyPair } from "#ssh/base/key-pair.ts";
 import { discardOutput, waitForDrain, type HostStream } from "../../agent-client/host-stream.ts";
 import type { Program, SourceProgram, NodePipe } from "../clients/legacy-pipe.ts";
+import { acceptArgv, connectArgv } from "./direct-scripts.ts";
 
 /**
  * After a direct connection between two nodes fails, their data is relayed through the coordinator for this long.

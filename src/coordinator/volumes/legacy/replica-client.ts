@@ -3,7 +3,10 @@
 
 import type { VolumeId } from "#core/base/ids.ts";
 import type { Node, Volume } from "#core/model/records.ts";
+import { STATE_DIR } from "#ssh/base/paths.ts";
+import { discardOutput } from "../../agent-client/host-stream.ts";
 import type { VolumeReplicaClient } from "../clients/replica-calls.ts";
+import type { VolumeClientInput } from "../clients/volume-client.ts";
 import {
   compareReplicaArgv,
   type ReplicaVolumes,
@@ -17,10 +20,7 @@ import {
   syncTimeArgv,
   verifyReplicaArgv,
 } from "./replica-scripts.ts";
-import { STATE_DIR } from "#ssh/base/paths.ts";
 import { discardIncomingArgv, swapInArgv, removeFilesArgv, sendArgv, unpackArgv } from "./volume-scripts.ts";
-import { discardOutput } from "../../agent-client/host-stream.ts";
-import type { VolumeClientInput } from "../clients/volume-client.ts";
 
 export function createLegacyReplicaClient(
   { clusterId, stream, pipe }: Pick<VolumeClientInput, "clusterId" | "stream" | "pipe">,

@@ -1,15 +1,15 @@
 // Runs the restic operations of a backup as shell scripts, for agents of davit 0.2.0. Restores and verifications are
 // refused until the agent is upgraded.
 
+import { describeFileError, hasVanished, parseFileError } from "#core/backups/restic-errors.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { SnapshotResult } from "#core/model/volumes/volume-backup.ts";
 import type { ResticInput, ResticOperation, ResticResult, SnapshotRequest } from "#core/protocol/backup-calls.ts";
-import { describeFileError, hasVanished, parseFileError } from "#core/backups/restic-errors.ts";
 import { formatTruncatedList, parseBackupSummary, parseSnapshots } from "#core/protocol/restic-output.ts";
 import { readAsText } from "#images/streams.ts";
 import { discardOutput, type HostStream } from "../../agent-client/host-stream.ts";
-import { repositoryAccessOf, type BackupTarget, type RunRestic } from "../clients/repository-client.ts";
 import type { NodePipe } from "../clients/legacy-pipe.ts";
+import { repositoryAccessOf, type BackupTarget, type RunRestic } from "../clients/repository-client.ts";
 import {
   backupArgv,
   stdioSftpCommand,

@@ -2,8 +2,8 @@
 // token, so they survive a restart of the coordinator and end with the token. The commands do not change the token's
 // `index` (its revision), because a login must not make an admin's request with `If-Match` fail. Pure.
 
-import { dashboardOf, MAX_INVITATION_LIFETIME_S } from "../../facts/access/dashboard.ts";
 import { DavitError } from "../../base/errors.ts";
+import { dashboardOf, MAX_INVITATION_LIFETIME_S } from "../../facts/access/dashboard.ts";
 import type { UserToken } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { type Command, type CommandOutcome, eventOf, outcomeOf, unchanged } from "../base/command.ts";

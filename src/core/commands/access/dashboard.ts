@@ -1,16 +1,16 @@
 // Defines the commands that enable and disable the dashboard, which the ingress proxy serves at a host name. Pure.
 
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { deepEqual } from "../../base/canonical.ts";
-import { dashboardOf, dashboardRoute } from "../../facts/access/dashboard.ts";
 import { DavitError } from "../../base/errors.ts";
+import { dashboardOf, dashboardRoute } from "../../facts/access/dashboard.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { hostNameError } from "../../model/network/ingress.ts";
 import type { DashboardSettings } from "../../model/records.ts";
 import { type State, versionKey } from "../../model/world.ts";
-import { validateCertificateReferences } from "../network/certificates.ts";
 import { ChangeSet } from "../base/change-set.ts";
-import { findDashboardConflicts } from "../checks/check-ingress.ts";
 import { type Command, eventOf, unchanged } from "../base/command.ts";
+import { findDashboardConflicts } from "../checks/check-ingress.ts";
+import { validateCertificateReferences } from "../network/certificates.ts";
 
 const EVENT_SUBJECT = { id: "dashboard", name: "dashboard" };
 

@@ -2,8 +2,8 @@
 // otherwise refused, such as a port. Grants are stored in the cluster's record, so they outlive the stack, and earlier
 // davit releases do not drop them. Pure.
 
-import { clusterOf } from "../../facts/nodes/nodes.ts";
 import { DavitError } from "../../base/errors.ts";
+import { clusterOf } from "../../facts/nodes/nodes.ts";
 import { checkGrant, isGranted, type StackGrants } from "../../model/access/grants.ts";
 import { isStackPattern, matchesStack, STACK_NAME_RULE } from "../../model/services/stack-name.ts";
 import type { State } from "../../model/world.ts";

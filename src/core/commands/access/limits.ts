@@ -2,6 +2,8 @@
 // quantity grow and the quantity ends above its limit. So a stack that is above a limit can still run, be deployed and
 // shrink. A scope is the name of a stack, or a pattern such as `shop-pr-*` that matches several stacks. Pure.
 
+import { deepEqual } from "../../base/canonical.ts";
+import { DavitError } from "../../base/errors.ts";
 import { hasConfinedWriter } from "../../facts/access/confined-stacks.ts";
 import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import {
@@ -11,9 +13,6 @@ import {
   type StackSize,
   taskCountOf,
 } from "../../facts/stacks/stack-size.ts";
-import { deepEqual } from "../../base/canonical.ts";
-import { stateAfter } from "../../model/draft-state.ts";
-import { DavitError } from "../../base/errors.ts";
 import {
   formatAmount,
   historyLimitOf,
@@ -25,12 +24,13 @@ import {
   type LimitSetting,
   type LimitValues,
 } from "../../model/access/limits.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 import type { Change } from "../../model/records.ts";
 import type { StackSpec } from "../../model/services/service-spec.ts";
 import { isStackPattern, matchesStack, STACK_NAME_RULE } from "../../model/services/stack-name.ts";
 import type { State } from "../../model/world.ts";
-import { MAX_REPLICAS } from "../checks/check-spec.ts";
 import { type Command, eventOf, outcomeOf, unchanged } from "../base/command.ts";
+import { MAX_REPLICAS } from "../checks/check-spec.ts";
 
 export function limitSettingsOf({ cluster }: Pick<State, "cluster">): readonly LimitSetting[] {
   const [record] = cluster.values();

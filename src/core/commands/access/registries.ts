@@ -2,12 +2,12 @@
 // state, an event or the audit log. Pure.
 
 import { DavitError } from "../../base/errors.ts";
-import type { RegistryLogin } from "../../model/access/registry-login.ts";
 import { registryKey } from "../../model/access/registry-key.ts";
+import type { RegistryLogin } from "../../model/access/registry-login.ts";
 import type { State } from "../../model/world.ts";
 import type { LoginCheck } from "../../protocol/image-calls.ts";
-import { type Command, type CommandOutcome, eventOf } from "../base/command.ts";
 import { ChangeSet } from "../base/change-set.ts";
+import { type Command, type CommandOutcome, eventOf } from "../base/command.ts";
 
 /** A registry host as it appears in image names, with an optional port. */
 const HOST_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,252}(:\d{1,5})?$/;

@@ -5,9 +5,9 @@ import { deepEqual } from "../../base/canonical.ts";
 import type { Secret, SecretValue } from "../../model/access/secret.ts";
 import type { ContainerSpec, ServiceSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import type { IncomingSecret } from "../checks/check-secrets.ts";
-import { type CommandContext, standardEvent } from "../base/command.ts";
 import type { ChangeSet, Unindexed } from "../base/change-set.ts";
+import { type CommandContext, standardEvent } from "../base/command.ts";
+import type { IncomingSecret } from "../checks/check-secrets.ts";
 
 /** Returns a lookup of secret values by name. Values in `incomingSecrets` override the stored values. */
 export function secretValueLookup(

@@ -1,35 +1,35 @@
 // Defines the commands for single secrets, outside a deployment. Changing a value creates a new version of the services
 // that use it. Pure.
 
-import { specOf } from "../../facts/services/current-version.ts";
-import { itemsMissingAfterRestore } from "../../facts/cluster/missing-items.ts";
-import { secretsWithRetained } from "../../facts/access/retained-secrets.ts";
 import { DavitError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
-import type { MissingItem } from "../../model/cluster/restore.ts";
-import { type Secret, secretUses } from "../../model/access/secret.ts";
-import type { ServiceSpec } from "../../model/services/service-spec.ts";
-import type { State } from "../../model/world.ts";
-import { validateStackName } from "../checks/check-spec.ts";
-import {
-  type IncomingSecret,
-  nameTakenErrors,
-  validateSecretName,
-  validateSecretVariables,
-} from "../checks/check-secrets.ts";
-import { type Command, type CommandContext, standardEvent, unchanged } from "../base/command.ts";
-import { ChangeSet } from "../base/change-set.ts";
-import { throwIfInvalid } from "../checks/validation-error.ts";
-import { findByNameOrId } from "../base/resolve.ts";
-import { withMissingItemsResolved } from "../cluster/restore.ts";
+import { secretsWithRetained } from "../../facts/access/retained-secrets.ts";
 import {
   hasBackupsEncryptedWith,
   ownerOfSecret,
   servicesUsingSecret,
   volumesUsingSecret,
 } from "../../facts/access/secret-users.ts";
-import { findSecretByName, storeSecret, secretValueLookup, withSecretValues } from "./secret-values.ts";
+import { itemsMissingAfterRestore } from "../../facts/cluster/missing-items.ts";
+import { specOf } from "../../facts/services/current-version.ts";
+import { type Secret, secretUses } from "../../model/access/secret.ts";
+import type { MissingItem } from "../../model/cluster/restore.ts";
+import type { ServiceSpec } from "../../model/services/service-spec.ts";
+import type { State } from "../../model/world.ts";
+import { ChangeSet } from "../base/change-set.ts";
+import { type Command, type CommandContext, standardEvent, unchanged } from "../base/command.ts";
+import { findByNameOrId } from "../base/resolve.ts";
+import {
+  type IncomingSecret,
+  nameTakenErrors,
+  validateSecretName,
+  validateSecretVariables,
+} from "../checks/check-secrets.ts";
+import { validateStackName } from "../checks/check-spec.ts";
+import { throwIfInvalid } from "../checks/validation-error.ts";
+import { withMissingItemsResolved } from "../cluster/restore.ts";
 import { updateServices } from "../services/update-services.ts";
+import { findSecretByName, storeSecret, secretValueLookup, withSecretValues } from "./secret-values.ts";
 
 /**
  * Creates a secret, which is shared unless it has a `stack`. With `replace`, changes the value of an existing one and

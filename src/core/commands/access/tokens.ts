@@ -6,8 +6,8 @@ import { DavitError } from "../../base/errors.ts";
 import type { UserToken } from "../../model/records.ts";
 import { isStackPattern, STACK_NAME_RULE } from "../../model/services/stack-name.ts";
 import type { State } from "../../model/world.ts";
-import { type Command, eventOf, standardEvent, unchanged } from "../base/command.ts";
 import { ChangeSet } from "../base/change-set.ts";
+import { type Command, eventOf, standardEvent, unchanged } from "../base/command.ts";
 import { findByNameOrId } from "../base/resolve.ts";
 
 /** The default lifetime. Every token expires. */

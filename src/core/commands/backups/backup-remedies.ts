@@ -11,9 +11,9 @@ import {
   repositoryOf,
   ownsRepository,
 } from "../../backups/volume-backups.ts";
-import { parseRepository } from "../../model/volumes/backup-repository.ts";
-import type { Volume } from "../../model/records.ts";
 import { quoteWord } from "../../base/shell-word.ts";
+import type { Volume } from "../../model/records.ts";
+import { parseRepository } from "../../model/volumes/backup-repository.ts";
 import type { BackupFailureText, RestoreRequest, RunFailure } from "../../model/volumes/volume-backup.ts";
 import type { State } from "../../model/world.ts";
 import { mayBeOtherStacksBackups } from "./earlier-backups-advice.ts";

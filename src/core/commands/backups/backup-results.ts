@@ -2,6 +2,8 @@
 // commits them. The commands that request these runs are in volume-backups.ts. Pure.
 
 import type { ErrorKind } from "#contract/base/constants.ts";
+import { lastBackupWarnings } from "../../backups/holds.ts";
+import { putBackupRecord, releaseBackupRepositories, withOwnedRepository } from "../../backups/ownership.ts";
 import {
   DAMAGE_ADVICE,
   failurePeriodOf,
@@ -11,12 +13,13 @@ import {
   repositoryOf,
   ownsRepository,
 } from "../../backups/volume-backups.ts";
-import { lastBackupWarnings } from "../../backups/holds.ts";
-import { transferOf } from "../../facts/volumes/volume-transfers.ts";
-import { minUnchangedFilesOf } from "../../model/volumes/data-history.ts";
 import type { NodeId, VolumeId } from "../../base/ids.ts";
 import { optionalField } from "../../base/optional-field.ts";
+import { createdNodesOf, pinOf } from "../../facts/volumes/copies.ts";
+import { transferOf } from "../../facts/volumes/volume-transfers.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 import type { Volume } from "../../model/records.ts";
+import { minUnchangedFilesOf } from "../../model/volumes/data-history.ts";
 import type {
   BackupConsistency,
   BackupRun,
@@ -31,6 +34,9 @@ import type {
   VolumeBackup,
 } from "../../model/volumes/volume-backup.ts";
 import type { State } from "../../model/world.ts";
+import { putPin } from "../../volumes/copy-list.ts";
+import { observe } from "../../volumes/observe.ts";
+import { ChangeSet } from "../base/change-set.ts";
 import {
   type CommandContext,
   type CommandOutcome,
@@ -39,15 +45,9 @@ import {
   unchanged,
   type Update,
 } from "../base/command.ts";
-import { ChangeSet } from "../base/change-set.ts";
-import { putBackupRecord, releaseBackupRepositories, withOwnedRepository } from "../../backups/ownership.ts";
-import { describeBackupFailure } from "./earlier-backups-advice.ts";
 import { importVolume } from "../volumes/volume-transfers.ts";
+import { describeBackupFailure } from "./earlier-backups-advice.ts";
 import { abandonDataOnOtherNodes, type RestoreInput } from "./volume-backups.ts";
-import { createdNodesOf, pinOf } from "../../facts/volumes/copies.ts";
-import { observe } from "../../volumes/observe.ts";
-import { putPin } from "../../volumes/copy-list.ts";
-import { stateAfter } from "../../model/draft-state.ts";
 
 /** A run is abandoned after this many failures. A user or the schedule must then request a new run. */
 const MAX_FAILURES = 3;

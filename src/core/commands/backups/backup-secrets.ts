@@ -1,17 +1,17 @@
 // Resolves the passwords and keys for volume backups, which are stored as cluster secrets. If a user sets no repository
 // password, davit generates one shared default, which `davit backup` saves with the coordinator's state. Pure.
 
-import { hasConfinedWriter } from "../../facts/access/confined-stacks.ts";
-import { S3_KEY_VARIABLES } from "../../model/volumes/backup-repository.ts";
 import { DavitError } from "../../base/errors.ts";
-import type { Volume } from "../../model/records.ts";
-import type { SecretValue } from "../../model/access/secret.ts";
-import type { State } from "../../model/world.ts";
-import { SSH_KEY_VARIABLE, type VolumeBackup, PASSWORD_SECRET } from "../../model/volumes/volume-backup.ts";
-import { type CommandContext, type CommandOutcome, unchanged } from "../base/command.ts";
-import { ChangeSet } from "../base/change-set.ts";
+import { hasConfinedWriter } from "../../facts/access/confined-stacks.ts";
 import { hasBackupsEncryptedWith } from "../../facts/access/secret-users.ts";
+import type { SecretValue } from "../../model/access/secret.ts";
+import type { Volume } from "../../model/records.ts";
+import { S3_KEY_VARIABLES } from "../../model/volumes/backup-repository.ts";
+import { SSH_KEY_VARIABLE, type VolumeBackup, PASSWORD_SECRET } from "../../model/volumes/volume-backup.ts";
+import type { State } from "../../model/world.ts";
 import { findSecretByName, storeSecret } from "../access/secret-values.ts";
+import { ChangeSet } from "../base/change-set.ts";
+import { type CommandContext, type CommandOutcome, unchanged } from "../base/command.ts";
 
 /**
  * Stores the generated password unless one exists. Throws `not_found` if the secret was deleted although backups are

@@ -1,10 +1,10 @@
 // Finds the backups that the user selects with `--from` and `--from-volume`. The volume that was backed up may have
 // been removed or renamed since, so this works without a record of that volume. Pure.
 
-import { parseRepository, REPOSITORY_FORMS } from "../../model/volumes/backup-repository.ts";
 import { DavitError } from "../../base/errors.ts";
-import { VOLUME_NAME } from "../../model/services/mounts.ts";
 import type { Volume } from "../../model/records.ts";
+import { VOLUME_NAME } from "../../model/services/mounts.ts";
+import { parseRepository, REPOSITORY_FORMS } from "../../model/volumes/backup-repository.ts";
 import { type BackupSource, PASSWORD_SECRET } from "../../model/volumes/volume-backup.ts";
 import { type State, volumeByName } from "../../model/world.ts";
 import { VARIABLE_NAME_PATTERN } from "../checks/check-backups.ts";

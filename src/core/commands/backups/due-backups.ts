@@ -2,23 +2,23 @@
 // proceed now. A run and the schedule's next time are saved in one transaction. If several scheduled times were missed,
 // only one run is started. Pure.
 
+import { putBackupRecord } from "../../backups/ownership.ts";
+import { withoutExpiredFailure, backupRecordOf, repositoryOf } from "../../backups/volume-backups.ts";
+import type { IdSource, NodeId } from "../../base/ids.ts";
+import { volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
 import { dataNodesOf, isDataMissing, nodesWith } from "../../facts/volumes/copies.ts";
 import { hasOnlyStaleOrReplicaData } from "../../facts/volumes/volume-replicas.ts";
-import { withoutExpiredFailure, backupRecordOf, repositoryOf } from "../../backups/volume-backups.ts";
 import { transferOf, uncopyableReason } from "../../facts/volumes/volume-transfers.ts";
-import { volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
-import { type BackupRepository, parseRepository } from "../../model/volumes/backup-repository.ts";
 import { supports } from "../../model/features.ts";
-import type { IdSource, NodeId } from "../../base/ids.ts";
-import type { JobSchedule, NextRunTime } from "../../model/services/job.ts";
 import type { Node, Volume } from "../../model/records.ts";
+import type { JobSchedule, NextRunTime } from "../../model/services/job.ts";
+import { type BackupRepository, parseRepository } from "../../model/volumes/backup-repository.ts";
 import type { BackupRun, NextScheduledRun, VolumeBackup } from "../../model/volumes/volume-backup.ts";
 import type { State, World } from "../../model/world.ts";
-import { eventOf, type Update } from "../base/command.ts";
 import { ChangeSet } from "../base/change-set.ts";
-import { withLastUsedBackupSettings } from "./volume-backups.ts";
+import { eventOf, type Update } from "../base/command.ts";
 import { mustWaitForTransfer } from "../volumes/transfer-stages.ts";
-import { putBackupRecord } from "../../backups/ownership.ts";
+import { withLastUsedBackupSettings } from "./volume-backups.ts";
 
 /** A scheduled run that has waited this long is reported as overdue. */
 const OVERDUE_MS = 3_600_000;

@@ -1,9 +1,9 @@
 // Keeps davit from advising an admin to hand another stack's backups to a confined token. A repository finds backups by
 // the volume's name only, and a name such as `shop_a_data` fits both the stack `shop` and a removed `shop_a`. Pure.
 
-import { fitsOneStack, grantsOf } from "../../grants/stack-scope.ts";
 import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
 import { isLegacyEarlierBackupsMessage } from "../../facts/services/legacy-texts.ts";
+import { fitsOneStack, grantsOf } from "../../grants/stack-scope.ts";
 import { isGranted } from "../../model/access/grants.ts";
 import type { Volume } from "../../model/records.ts";
 import type { BackupFailureText } from "../../model/volumes/volume-backup.ts";

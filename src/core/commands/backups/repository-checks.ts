@@ -2,7 +2,6 @@
 // and backups that belong to an earlier volume. Users then learn of these problems soon after a deployment, and not
 // only at the first scheduled backup. Pure.
 
-import { backupSettingsErrors } from "../../backups/settings-errors.ts";
 import { putBackupRecord } from "../../backups/ownership.ts";
 import {
   absenceAfterError,
@@ -11,7 +10,7 @@ import {
   type ListingResult,
   RECHECK_INTERVAL_MS,
 } from "../../backups/presence.ts";
-import { dataNodesOf } from "../../facts/volumes/copies.ts";
+import { backupSettingsErrors } from "../../backups/settings-errors.ts";
 import {
   isRepositoryMissing,
   NO_REPOSITORY_PATTERN,
@@ -19,11 +18,12 @@ import {
   ownsRepository,
 } from "../../backups/volume-backups.ts";
 import { deepEqual } from "../../base/canonical.ts";
+import { dataNodesOf } from "../../facts/volumes/copies.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeBackup } from "../../model/volumes/volume-backup.ts";
 import type { State } from "../../model/world.ts";
-import { eventOf, outcomeOf, unchanged, type Update } from "../base/command.ts";
 import { findSecretByName } from "../access/secret-values.ts";
+import { eventOf, outcomeOf, unchanged, type Update } from "../base/command.ts";
 import { repositoryAccess } from "./backup-secrets.ts";
 import { describeBackupFailure } from "./earlier-backups-advice.ts";
 

@@ -3,8 +3,8 @@
 
 import { putBackupRecord } from "../../backups/ownership.ts";
 import { backupRecordOf } from "../../backups/volume-backups.ts";
-import { stateAfter } from "../../model/draft-state.ts";
 import type { VolumeId } from "../../base/ids.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 import type { TrialService } from "../../model/volumes/verification.ts";
 import type { State } from "../../model/world.ts";
 import type { TrialStart, VerifyOptions, VerifyResult } from "../../protocol/verify-calls.ts";

@@ -1,30 +1,30 @@
 // Defines the commands that request a volume backup, verification or restore. A run is a stored record, so it survives
 // a coordinator restart. `VolumeBackupController` executes runs. Pure.
 
-import { dataNodesOf } from "../../facts/volumes/copies.ts";
+import { putBackupRecord } from "../../backups/ownership.ts";
 import { backupRecordOf, repositoryOf } from "../../backups/volume-backups.ts";
+import { deepEqual } from "../../base/canonical.ts";
+import { DavitError } from "../../base/errors.ts";
+import type { NodeId } from "../../base/ids.ts";
+import { dataNodesOf } from "../../facts/volumes/copies.ts";
 import {
   checkDeletesOnlyCurrentData,
   checkNoOtherData,
   hasOnlyStaleOrReplicaData,
 } from "../../facts/volumes/volume-replicas.ts";
 import { checkNotPaused, restoreInProgressHint, transferOf } from "../../facts/volumes/volume-transfers.ts";
-import { deepEqual } from "../../base/canonical.ts";
-import { parseRepository, REPOSITORY_FORMS } from "../../model/volumes/backup-repository.ts";
-import { DavitError } from "../../base/errors.ts";
-import type { NodeId } from "../../base/ids.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 import type { Volume } from "../../model/records.ts";
+import { parseRepository, REPOSITORY_FORMS } from "../../model/volumes/backup-repository.ts";
 import type { BackupRun, BackupOperation, BackupSource, VolumeBackup } from "../../model/volumes/volume-backup.ts";
 import { type State, volumeByName, type World } from "../../model/world.ts";
-import { type Command, type CommandContext, type CommandOutcome, outcomeOf, unchanged } from "../base/command.ts";
 import { ChangeSet } from "../base/change-set.ts";
+import { type Command, type CommandContext, type CommandOutcome, outcomeOf, unchanged } from "../base/command.ts";
 import { findByNameOrId } from "../base/resolve.ts";
-import { unclaimedVolume } from "./backup-sources.ts";
 import { endRestore } from "../volumes/end-restores.ts";
 import { resolveDataSource, resolveImportTarget } from "../volumes/volume-transfers.ts";
 import { abandonVolumeData } from "../volumes/volumes.ts";
-import { putBackupRecord } from "../../backups/ownership.ts";
-import { stateAfter } from "../../model/draft-state.ts";
+import { unclaimedVolume } from "./backup-sources.ts";
 
 type BackupCommandInput = { readonly ref: string; readonly worldOf: (state: State) => World };
 

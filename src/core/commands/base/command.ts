@@ -2,10 +2,10 @@
 // throws. It runs inside the commit queue, so it changes exactly the state that it checked.
 
 import type { StackInputs, VersionSource } from "#contract/services/service-spec.ts";
-import type { NextRunTime } from "../../model/services/job.ts";
 import type { IdSource, NodeId } from "../../base/ids.ts";
-import type { AuditDraft, Change, EventDraft, RecordKind, CurrentListener } from "../../model/records.ts";
 import type { SecretSettings } from "../../model/access/secret.ts";
+import type { AuditDraft, Change, EventDraft, RecordKind, CurrentListener } from "../../model/records.ts";
+import type { NextRunTime } from "../../model/services/job.ts";
 import type { StackSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 

@@ -4,8 +4,8 @@
 
 import type { Change } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
-import type { Command, CommandContext } from "./command.ts";
 import { checkRecordVersion, type IfMatch } from "./change-set.ts";
+import type { Command, CommandContext } from "./command.ts";
 
 /**
  * Makes a command fail with `out_of_sequence` if `find` returns no record, or one whose index differs from `ifMatch`.

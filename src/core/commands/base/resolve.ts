@@ -1,9 +1,9 @@
 // Finds a record by name, ID or unique ID prefix. A name takes precedence over a prefix. Name prefixes never match, so
 // that a mistyped name cannot select another record. Pure.
 
-import { taskName } from "../../facts/services/tasks.ts";
-import { DavitError } from "../../base/errors.ts";
 import { closestMatch, didYouMean } from "../../base/closest-match.ts";
+import { DavitError } from "../../base/errors.ts";
+import { taskName } from "../../facts/services/tasks.ts";
 import type { Service, Task } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 

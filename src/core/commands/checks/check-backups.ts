@@ -1,9 +1,9 @@
 // Validates the backup settings of a volume. Pure.
 
-import { uncopyableReason } from "../../facts/volumes/volume-transfers.ts";
-import { parseRepository, REPOSITORY_FORMS } from "../../model/volumes/backup-repository.ts";
 import { DavitError } from "../../base/errors.ts";
+import { uncopyableReason } from "../../facts/volumes/volume-transfers.ts";
 import type { ServiceSpec, VolumeSpec } from "../../model/services/service-spec.ts";
+import { parseRepository, REPOSITORY_FORMS } from "../../model/volumes/backup-repository.ts";
 import type { CommandContext } from "../base/command.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 

@@ -1,11 +1,11 @@
 // Validates a stack's configs against the mounts of its services: each config must exist exactly once, be complete and
 // be within the size limits. Pure.
 
-import { usedConfigIds } from "../../facts/services/used-configs.ts";
 import { reasonOf } from "../../base/errors.ts";
-import { decodeFolder } from "../../model/volumes/folder-contents.ts";
+import { usedConfigIds } from "../../facts/services/used-configs.ts";
 import { type ConfigFile, MAX_CONFIG_BYTES, MAX_STACK_CONFIG_BYTES } from "../../model/services/mounts.ts";
 import type { StackSpec } from "../../model/services/service-spec.ts";
+import { decodeFolder } from "../../model/volumes/folder-contents.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 const MAX_FILE_MODE = 0o7777;

@@ -1,8 +1,8 @@
 // Validates the dependencies between services (`depends_on`), and finds the services that restart together with a
 // dependency. Pure.
 
-import type { Dependency, ServiceSpec } from "../../model/services/service-spec.ts";
 import { closestMatch, didYouMean } from "../../base/closest-match.ts";
+import type { Dependency, ServiceSpec } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** Returns all errors in the dependencies between the services of a stack. */

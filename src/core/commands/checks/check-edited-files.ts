@@ -1,12 +1,12 @@
 // Checks a rollback against edits of writable local files and folders that are in no version, and so stay. davit 0.4.0
 // made such edits, and still does as a command line or an agent. Pure.
 
-import { specOf } from "../../facts/services/current-version.ts";
-import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
 import { DavitError } from "../../base/errors.ts";
+import { specOf } from "../../facts/services/current-version.ts";
+import { versionsOf } from "../../facts/services/versions.ts";
+import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
 import type { Service } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
-import { versionsOf } from "../../facts/services/versions.ts";
 
 const REMEDY = "restore the previous files and run davit deploy";
 

@@ -2,8 +2,8 @@
 // stack or already deployed. Pure.
 
 import { closestMatch, didYouMean } from "../../base/closest-match.ts";
-import { MAX_PRIORITY, type PlacementSpec, type ServiceSpec } from "../../model/services/service-spec.ts";
 import { attributeProblem, constraintProblem } from "../../facts/nodes/constraint.ts";
+import { MAX_PRIORITY, type PlacementSpec, type ServiceSpec } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** Returns the errors in a service's own placement rules. */

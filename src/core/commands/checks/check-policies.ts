@@ -1,9 +1,9 @@
 // Validates the numeric ranges in update and rollback policies. For canary and blue-green updates, also checks that new
 // tasks can run next to old ones. Pure.
 
+import { needsStopFirst } from "../../facts/services/stop-first.ts";
 import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 import type { UpdatePolicy, UpdateStrategy } from "../../model/services/update-policy.ts";
-import { needsStopFirst } from "../../facts/services/stop-first.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** The minimum progress deadline. A shorter deadline would fail updates that are merely slow. */

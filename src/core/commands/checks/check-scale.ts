@@ -3,9 +3,9 @@
 import { isServerlessFunction } from "../../model/functions/function.ts";
 import { isPort } from "../../model/network/published-port.ts";
 import { MAX_WAKE_PORTS, MIN_IDLE_MS } from "../../model/scale.ts";
+import { isProgram } from "../../model/services/program.ts";
 import type { ScaleSpec, ServiceSpec, TaskTemplate } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
-import { isProgram } from "../../model/services/program.ts";
 
 /** Returns the errors in the settings for scaling to zero. */
 export function validateScaleToZero({ name, scale, mode, template, reach }: ServiceSpec): readonly ValidationError[] {

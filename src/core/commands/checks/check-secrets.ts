@@ -1,16 +1,16 @@
 // Validates the secrets that are deployed with a stack, and how services use secrets: names, mount targets and
 // environment variables. Error messages never contain secret values. Pure.
 
-import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
-import { itemsMissingAfterRestore } from "../../facts/cluster/missing-items.ts";
 import { closestMatch, didYouMean } from "../../base/closest-match.ts";
+import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
+import { hasBackupsEncryptedWith, ownerOfSecret } from "../../facts/access/secret-users.ts";
+import { itemsMissingAfterRestore } from "../../facts/cluster/missing-items.ts";
+import { usedSecretNames } from "../../facts/stacks/select-services.ts";
 import type { Secret, SecretValue } from "../../model/access/secret.ts";
 import { secretUses } from "../../model/access/secret.ts";
 import type { Labels, ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
-import { hasBackupsEncryptedWith, ownerOfSecret } from "../../facts/access/secret-users.ts";
-import { usedSecretNames } from "../../facts/stacks/select-services.ts";
 
 const SECRET_NAME_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 const VARIABLE_NAME_PATTERN = /^[^=\p{Cc}]+$/u;

@@ -1,8 +1,8 @@
 // Validates sidecars and their main services. A sidecar is a service that shares the network of another service, its
 // main service (`network_mode: service:NAME`). Pure.
 
-import { mainServiceOf, mountSharedWithSidecars } from "../../facts/services/sidecars.ts";
 import { DavitError } from "../../base/errors.ts";
+import { mainServiceOf, mountSharedWithSidecars } from "../../facts/services/sidecars.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 

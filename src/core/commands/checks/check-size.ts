@@ -1,8 +1,8 @@
 // Enforces size limits on a service. Each task must fit into a single frame (one protocol message) when it is sent to
 // its node. The service's ingress routes must also fit into a single frame. Pure.
 
-import type { ServiceSpec, VolumeSpec } from "../../model/services/service-spec.ts";
 import { describeSize, jsonBytes } from "../../base/sizes.ts";
+import type { ServiceSpec, VolumeSpec } from "../../model/services/service-spec.ts";
 import type { ValidationError } from "./validation-error.ts";
 
 /**

@@ -4,7 +4,9 @@
 
 import { type HostPortBinding, PortClaims } from "../../facts/network/ports.ts";
 import { MAX_TASK_LEASE_MS, MAX_REPLACE_AFTER_MS, MIN_TASK_LEASE_MS } from "../../facts/services/tasks.ts";
+import { hostIpProblem, isPort, portUnlessRange } from "../../model/network/published-port.ts";
 import { FENCING_TOKEN_VARIABLE } from "../../model/services/fencing-token.ts";
+import { isImageName } from "../../model/services/image-name.ts";
 import { VOLUME_NAME } from "../../model/services/mounts.ts";
 import {
   type ContainerSpec,
@@ -15,28 +17,26 @@ import {
   type StackSpec,
   type TaskTemplate,
 } from "../../model/services/service-spec.ts";
-import { isImageName } from "../../model/services/image-name.ts";
 import { isStackName, STACK_NAME_RULE } from "../../model/services/stack-name.ts";
-import { hostIpProblem, isPort, portUnlessRange } from "../../model/network/published-port.ts";
-import { validateBackup } from "./check-backups.ts";
-import { validateFunctionData } from "./check-function-data.ts";
-import { validateConfigs } from "./check-configs.ts";
-import { validateVolumeReplicas } from "./check-volume-replicas.ts";
-import { findIngressConflicts, validateIngress } from "./check-ingress.ts";
-import { validateAutoscale } from "./check-autoscale.ts";
-import { validateScaleToZero } from "./check-scale.ts";
-import { validateSize } from "./check-size.ts";
-import { validateJob, validateJobOrder } from "./check-jobs.ts";
-import { validateDependencies } from "./check-dependencies.ts";
 import type { CommandContext } from "../base/command.ts";
+import { validateAutoscale } from "./check-autoscale.ts";
+import { validateBackup } from "./check-backups.ts";
+import { validateConfigs } from "./check-configs.ts";
+import { validateDependencies } from "./check-dependencies.ts";
+import { validateFunctionData } from "./check-function-data.ts";
+import { findIngressConflicts, validateIngress } from "./check-ingress.ts";
+import { validateJob, validateJobOrder } from "./check-jobs.ts";
+import { validatePerReplicaVolumes } from "./check-per-replica.ts";
 import { validateServiceReferences, validatePlacement } from "./check-placement.ts";
 import { validateUpdatePolicies } from "./check-policies.ts";
-import { validateNetworkNames, validateTexts } from "./check-texts.ts";
-import { validateSecretUse } from "./check-secrets.ts";
-import { validatePerReplicaVolumes } from "./check-per-replica.ts";
-import { validateMainServices, validateSidecar } from "./check-sidecars.ts";
-import { type ValidationError, validationError, throwIfInvalid } from "./validation-error.ts";
 import { validateProgram, validateProgramVolumes } from "./check-program.ts";
+import { validateScaleToZero } from "./check-scale.ts";
+import { validateSecretUse } from "./check-secrets.ts";
+import { validateMainServices, validateSidecar } from "./check-sidecars.ts";
+import { validateSize } from "./check-size.ts";
+import { validateNetworkNames, validateTexts } from "./check-texts.ts";
+import { validateVolumeReplicas } from "./check-volume-replicas.ts";
+import { type ValidationError, validationError, throwIfInvalid } from "./validation-error.ts";
 
 /**
  * The maximum number of replicas. A higher number is almost certainly a typo. Each node has a /24 subnet, so even a

@@ -1,10 +1,10 @@
 // Refuses values with which no container can start. Earlier releases accepted them, so a service that has such a value
 // in a stored version may keep it. Otherwise its stack could no longer be deployed or rolled back. Pure.
 
-import { MAX_OWNER_ID } from "../../model/volumes/folder-contents.ts";
+import { isSignal } from "../../base/signal.ts";
 import { isProgram } from "../../model/services/program.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
-import { isSignal } from "../../base/signal.ts";
+import { MAX_OWNER_ID } from "../../model/volumes/folder-contents.ts";
 import type { State } from "../../model/world.ts";
 import { throwIfInvalid, validationError } from "./validation-error.ts";
 

@@ -1,11 +1,11 @@
 // Validates the settings for volume replicas (`x-davit.copies`), which keep a volume's data on a second node. Pure.
 
+import { supportsAnyPlatform } from "../../facts/nodes/constraint.ts";
+import { findUnmetConstraint } from "../../facts/nodes/node-constraints.ts";
 import { uncopyableReason } from "../../facts/volumes/volume-transfers.ts";
 import type { StackSpec } from "../../model/services/service-spec.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS } from "../../model/volumes/volume-replica.ts";
 import type { State } from "../../model/world.ts";
-import { supportsAnyPlatform } from "../../facts/nodes/constraint.ts";
-import { findUnmetConstraint } from "../../facts/nodes/node-constraints.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** The minimum interval between syncs. Each sync scans all files of the volume on both nodes. */

@@ -1,15 +1,15 @@
 // Defines the commands that change one setting in the cluster's record: the trusted load balancers, the retention of
 // logs, and IPv6. Pure.
 
-import { clusterOf, nodeNamesWithout, putCluster } from "../../facts/nodes/nodes.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
-import { addressProblems, IPV4_MAPPED_NETWORK, type TrustedProxies } from "../../model/network/ingress.ts";
 import { isHugePublicNetwork, overlaps } from "../../base/ip-address.ts";
+import { describeSize } from "../../base/sizes.ts";
+import { clusterOf, nodeNamesWithout, putCluster } from "../../facts/nodes/nodes.ts";
+import { addressProblems, IPV4_MAPPED_NETWORK, type TrustedProxies } from "../../model/network/ingress.ts";
+import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "../../model/nodes/log-retention.ts";
 import type { State } from "../../model/world.ts";
 import { type Command, eventOf, outcomeOf, unchanged } from "../base/command.ts";
-import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "../../model/nodes/log-retention.ts";
-import { describeSize } from "../../base/sizes.ts";
 
 /** Replaces the list of load balancers which may name their clients to the ingress. */
 export function setTrustedProxies(input: TrustedProxies): Command<undefined> {

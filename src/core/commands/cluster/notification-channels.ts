@@ -2,8 +2,8 @@
 // The address arrives encrypted, so its plain text never appears in the state, an event or the audit log. A user may
 // type the address in place of the channel's name, so errors never repeat an invalid name. Pure.
 
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { DavitError } from "../../base/errors.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import type { NotificationChannel } from "../../model/cluster/notification-channel.ts";
 import type { State } from "../../model/world.ts";
 import { type Command, type CommandOutcome, eventOf, outcomeOf } from "../base/command.ts";

@@ -1,14 +1,14 @@
 // Maintains the list of items that are missing after the coordinator was restored from a backup. A deployment, an image
 // push or a new secret value removes the matching entry, and the user can dismiss the rest. Pure.
 
+import { DavitError } from "../../base/errors.ts";
 import { itemsMissingAfterRestore } from "../../facts/cluster/missing-items.ts";
 import { clusterAfter, clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
-import { DavitError } from "../../base/errors.ts";
-import type { Volume } from "../../model/records.ts";
+import { mountsVolume } from "../../facts/volumes/volume-users.ts";
 import type { MissingItem } from "../../model/cluster/restore.ts";
+import type { Volume } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { type Command, type CommandOutcome, outcomeOf, unchanged } from "../base/command.ts";
-import { mountsVolume } from "../../facts/volumes/volume-users.ts";
 
 /** Adds to a command's outcome the removal of the entries that the command resolves. */
 export function withMissingItemsResolved<Result>(

@@ -2,10 +2,10 @@
 // Only a missing machine can be accepted. A standby that does not work must be repaired or removed. Pure.
 
 import type { StandbyView } from "#contract/cluster/standby.ts";
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
-import { mainSiteNodes } from "../../facts/nodes/sites.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
+import { mainSiteNodes } from "../../facts/nodes/sites.ts";
 import type { Cluster, LostStandby } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { lacksNodesForWitness } from "../../pair/status.ts";

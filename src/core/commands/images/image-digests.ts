@@ -2,15 +2,15 @@
 // unchanged Compose file still matches the deployed specification. Pure.
 
 import { isServerlessFunction } from "../../model/functions/function.ts";
-import { isClusterImage, normalizeImageName, withShortDigest, splitDigest } from "../../model/services/image.ts";
 import type { ServiceVersion } from "../../model/records.ts";
+import { isClusterImage, normalizeImageName, withShortDigest, splitDigest } from "../../model/services/image.ts";
+import { isProgram } from "../../model/services/program.ts";
 import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 import { templateHashOf } from "../../model/services/spec-hash.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { canResize } from "../../plan/rollout/resize.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import type { CommandContext, CommandOutcome } from "../base/command.ts";
-import { isProgram } from "../../model/services/program.ts";
 
 /**
  * Whether davit resolves the image tag of this specification and records the digest in its versions. False for a job

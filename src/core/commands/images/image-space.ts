@@ -4,13 +4,13 @@
 import { findRolledBackVersion } from "../../facts/services/rolled-back-images.ts";
 import { isGoodVersion, lastGoodVersion } from "../../facts/services/rollouts.ts";
 import { hasReleasedResources } from "../../facts/services/tasks.ts";
-import { blobsOf, shortReference, type StoredImage, totalBytes } from "../../model/services/image.ts";
+import { rollbackTarget, versionsOf } from "../../facts/services/versions.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
+import { blobsOf, shortReference, type StoredImage, totalBytes } from "../../model/services/image.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { type Command, eventOf } from "../base/command.ts";
 import { imageReferencesToKeep, imageUses, retentionMsOf, wasDeployedSincePush } from "./images.ts";
-import { rollbackTarget, versionsOf } from "../../facts/services/versions.ts";
 
 /** Returns the versions that run or can start at any time, as those of stopped services and of jobs can. */
 function essentialVersions(state: State): ReadonlySet<ServiceVersion> {

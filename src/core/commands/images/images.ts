@@ -1,10 +1,14 @@
 // Defines the commands for images that the cluster stores: add, remove, resolve a name, and garbage-collect unused
 // images. Pure.
 
-import { currentVersion } from "../../facts/services/current-version.ts";
-import { missingImages } from "../../facts/cluster/missing-items.ts";
 import { DavitError } from "../../base/errors.ts";
+import { optionalField } from "../../base/optional-field.ts";
+import { missingImages } from "../../facts/cluster/missing-items.ts";
+import { currentVersion } from "../../facts/services/current-version.ts";
+import { droppedImagesOf } from "../../facts/stacks/removed-needs.ts";
+import type { MissingImage, MissingItem } from "../../model/cluster/restore.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
+import type { Change, EventDraft, ServiceVersion } from "../../model/records.ts";
 import { isImageName } from "../../model/services/image-name.ts";
 import {
   type ImageContent,
@@ -16,18 +20,14 @@ import {
   shortReference,
   type StoredImage,
 } from "../../model/services/image.ts";
-import { optionalField } from "../../base/optional-field.ts";
 import { isProgram } from "../../model/services/program.ts";
-import type { Change, EventDraft, ServiceVersion } from "../../model/records.ts";
-import type { MissingImage, MissingItem } from "../../model/cluster/restore.ts";
 import { type ServiceSpec, type StackSpec, withImage } from "../../model/services/service-spec.ts";
 import { FOLDER_PLATFORM, sentFoldersOf, storedFoldersOf } from "../../model/volumes/stored-folder.ts";
 import type { State } from "../../model/world.ts";
-import { type Command, type CommandOutcome, eventOf } from "../base/command.ts";
 import { ChangeSet } from "../base/change-set.ts";
+import { type Command, type CommandOutcome, eventOf } from "../base/command.ts";
 import { type ValidationError, validationError, throwIfInvalid } from "../checks/validation-error.ts";
 import { withMissingItemsResolved } from "../cluster/restore.ts";
-import { droppedImagesOf } from "../../facts/stacks/removed-needs.ts";
 
 /**
  * How long an unused image is kept while it is tagged. This leaves time to deploy a pushed image, or to redeploy a

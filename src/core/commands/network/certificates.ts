@@ -1,15 +1,15 @@
 // Defines the commands for certificates. Certificates arrive already validated and encrypted, so their plain text never
 // appears in the state, an event or the audit log. Pure.
 
-import { type Certificate, listedCertificates } from "../../model/network/certificate.ts";
-import { DavitError } from "../../base/errors.ts";
-import { certificateName, coversHost, hostNameError } from "../../model/network/ingress.ts";
-import { allRoutes } from "../../facts/network/ingress.ts";
 import { closestMatch, didYouMean } from "../../base/closest-match.ts";
+import { DavitError } from "../../base/errors.ts";
+import { allRoutes } from "../../facts/network/ingress.ts";
+import { type Certificate, listedCertificates } from "../../model/network/certificate.ts";
+import { certificateName, coversHost, hostNameError } from "../../model/network/ingress.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { type Command, eventOf, standardEvent } from "../base/command.ts";
 import { ChangeSet } from "../base/change-set.ts";
+import { type Command, eventOf, standardEvent } from "../base/command.ts";
 import { type ValidationError, validationError } from "../checks/validation-error.ts";
 
 const CERTIFICATE_NAME_PATTERN = /^[a-z0-9][a-z0-9._-]{0,62}$/;

@@ -1,16 +1,16 @@
 // Defines the commands that create and remove one network, outside a deployment. Pure.
 
 import type { NetworkRequest } from "#contract/network/networks.ts";
-import { specOf } from "../../facts/services/current-version.ts";
 import { DavitError } from "../../base/errors.ts";
+import { specOf } from "../../facts/services/current-version.ts";
 import type { Network } from "../../model/records.ts";
 import { findCluster } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
+import { type Command, standardEvent } from "../base/command.ts";
+import { findByNameOrId } from "../base/resolve.ts";
 import { validateStackName } from "../checks/check-spec.ts";
 import { validateNetworkNames } from "../checks/check-texts.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
-import { type Command, standardEvent } from "../base/command.ts";
-import { findByNameOrId } from "../base/resolve.ts";
 
 /**
  * Creates a network. If a record with this name exists but is marked as external, stacks have only referred to that

@@ -3,14 +3,14 @@
 // gets the first free port, and keeps that port as long as the range includes it. If another service or a program on
 // any host uses a port, the error names that owner. Pure.
 
-import { reservedForOthers } from "../../grants/reserved-after-restore.ts";
-import { firstFreePort, type HostPortBinding, PortClaims } from "../../facts/network/ports.ts";
-import { nodesAroundTasks } from "../../facts/nodes/nodes.ts";
-import { nodesForTemplates } from "../../facts/nodes/node-constraints.ts";
 import { DavitError } from "../../base/errors.ts";
+import { type Cidr, contains, parseCidr } from "../../base/ip-address.ts";
+import { firstFreePort, type HostPortBinding, PortClaims } from "../../facts/network/ports.ts";
+import { nodesForTemplates } from "../../facts/nodes/node-constraints.ts";
+import { nodesAroundTasks } from "../../facts/nodes/nodes.ts";
+import { reservedForOthers } from "../../grants/reserved-after-restore.ts";
 import { matchesPortSpec, type PublishedPort, portUnlessRange } from "../../model/network/published-port.ts";
 import { DEFAULT_MESH_PORT, type CurrentListener, type Listener, type Node, TUNNEL_PORT } from "../../model/records.ts";
-import { type Cidr, contains, parseCidr } from "../../base/ip-address.ts";
 import type { PortSpec, ServiceSpec } from "../../model/services/service-spec.ts";
 import { findCluster, type State } from "../../model/world.ts";
 import { bindingOf } from "../../place/node-usage.ts";

@@ -2,10 +2,10 @@
 
 import { DavitError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
-import type { Service } from "../../model/records.ts";
-import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 import { parseCidr } from "../../base/ip-address.ts";
 import { nextServiceAddress } from "../../model/network/subnets.ts";
+import type { Service } from "../../model/records.ts";
+import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 import { findCluster, type State } from "../../model/world.ts";
 import type { ChangeSet } from "../base/change-set.ts";
 

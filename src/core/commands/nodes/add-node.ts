@@ -1,19 +1,19 @@
 // Defines the command that records a host as a new node, once davit is installed there. The node gets a subnet, and the
 // volumes that the host had as an earlier node. Pure.
 
-import { hasRecordedData } from "../../facts/volumes/blocked-volumes.ts";
-import { clusterAfter, clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
-import { uncopyableReason } from "../../facts/volumes/volume-transfers.ts";
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { parseCidr } from "../../base/ip-address.ts";
-import type { Node } from "../../model/records.ts";
+import { clusterAfter, clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
+import { hasRecordedData } from "../../facts/volumes/blocked-volumes.ts";
+import { uncopyableReason } from "../../facts/volumes/volume-transfers.ts";
+import { isMountedByGlobalService } from "../../facts/volumes/volume-users.ts";
 import { nextSubnet } from "../../model/network/subnets.ts";
+import type { Node } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { type Command, eventOf } from "../base/command.ts";
 import { awaitVolumesOf, findFormerNode, reassignVolumeData, type ReassignedVolumeData } from "./node-data.ts";
-import { isMountedByGlobalService } from "../../facts/volumes/volume-users.ts";
 
 export type NewNode = Pick<
   Node,

@@ -2,12 +2,12 @@
 // the only way to an edge node, so a change that would leave an edge node without one needs `force`. Pure.
 
 import type { NodePatch } from "#contract/nodes/nodes.ts";
-import { isStoredAsLost } from "../../facts/nodes/nodes.ts";
-import { formatRoundedDuration } from "../../facts/services/rollouts.ts";
-import { gatewaysOf, hasReached, isEdgeNode, leaseMsOf, MAIN_SITE, withLease } from "../../facts/nodes/sites.ts";
 import { formatBandwidth } from "../../base/bandwidth.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
+import { isStoredAsLost } from "../../facts/nodes/nodes.ts";
+import { gatewaysOf, hasReached, isEdgeNode, leaseMsOf, MAIN_SITE, withLease } from "../../facts/nodes/sites.ts";
+import { formatRoundedDuration } from "../../facts/services/rollouts.ts";
 import { nodeSupports } from "../../model/features.ts";
 import { formatMeshEndpoint, meshEndpointProblem } from "../../model/network/mesh-endpoint.ts";
 import type { EdgeSettings, Node } from "../../model/records.ts";

@@ -1,12 +1,12 @@
 // Defines the commands that invite a device as an edge node, revoke that, and admit it. An invitation admits one device. That
 // device may repeat its join until the invitation expires. Pure.
 
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
-import { gatewaysOf, MAIN_SITE } from "../../facts/nodes/sites.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
-import { nodeSupports } from "../../model/features.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
+import { gatewaysOf, MAIN_SITE } from "../../facts/nodes/sites.ts";
+import { nodeSupports } from "../../model/features.ts";
 import {
   type DeviceKeys,
   type NodeInvitation,
@@ -15,9 +15,9 @@ import {
 } from "../../model/nodes/node-invitation.ts";
 import type { Change, EdgeSettings, Node, SshAddress } from "../../model/records.ts";
 import { findCluster, type State } from "../../model/world.ts";
-import { type AddedNode, addNode, checkNewNodeName, type HostData } from "./add-node.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { type Command, eventOf, outcomeOf } from "../base/command.ts";
+import { type AddedNode, addNode, checkNewNodeName, type HostData } from "./add-node.ts";
 import { checkSiteName } from "./edge-settings.ts";
 
 export type InviteInput = Pick<NodeInvitation, "name" | "encryptedSecret" | "publicKey" | "invitedBy"> & {

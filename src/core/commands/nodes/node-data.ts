@@ -1,20 +1,20 @@
 // Tracks volume data when a node is removed and when its host rejoins. Data belongs to the host, not to the node ID, so
 // the record of a removed node is kept while a volume has data there, and the host is recognised when it rejoins. Pure.
 
-import { clusterOf } from "../../facts/nodes/nodes.ts";
-import { copyOn, createdNodesOf, dataNodesOf, holdersOf, pinOf } from "../../facts/volumes/copies.ts";
+import { releaseBackupRepositories } from "../../backups/ownership.ts";
 import { byName, compareText } from "../../base/compare.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { clusterOf } from "../../facts/nodes/nodes.ts";
+import { copyOn, createdNodesOf, dataNodesOf, holdersOf, pinOf } from "../../facts/volumes/copies.ts";
+import { mayHaveDataOf } from "../../facts/volumes/volume-users.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../model/nodes/host-leftovers.ts";
 import type { Change, Cluster, Node, SshAddress, Volume } from "../../model/records.ts";
 import type { UnreportedHost, VolumePin } from "../../model/volumes/volume-pin.ts";
 import { findCluster, type State } from "../../model/world.ts";
-import { releaseBackupRepositories } from "../../backups/ownership.ts";
-import { removeNodeFromDeletion, putDeletion } from "../volumes/volume-deletions.ts";
-import { discard, renameNode } from "../../volumes/discard.ts";
 import { putPin } from "../../volumes/copy-list.ts";
-import { stateAfter } from "../../model/draft-state.ts";
-import { mayHaveDataOf } from "../../facts/volumes/volume-users.ts";
+import { discard, renameNode } from "../../volumes/discard.ts";
+import { removeNodeFromDeletion, putDeletion } from "../volumes/volume-deletions.ts";
 
 /** The result of cleaning a node's host during its removal. */
 export type NodeRemoval = {

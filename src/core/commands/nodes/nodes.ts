@@ -1,10 +1,14 @@
 // Defines the commands for nodes: update settings, confirm a node as dead, and remove it. A node that was confirmed
 // dead gets no tasks until it is activated, because its tasks were replaced elsewhere. Pure.
 
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
-import { siteOf } from "../../facts/nodes/sites.ts";
+import type { NodePatch } from "#contract/nodes/nodes.ts";
+import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { requiresManager } from "../../facts/nodes/constraint.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
+import { siteOf } from "../../facts/nodes/sites.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 import {
   formatMeshEndpoint,
   type MeshEndpoint,
@@ -13,11 +17,15 @@ import {
 } from "../../model/network/mesh-endpoint.ts";
 import type { RemovedNode } from "../../model/nodes/host-leftovers.ts";
 import type { Node, Volume } from "../../model/records.ts";
-import type { NodePatch } from "#contract/nodes/nodes.ts";
 import { findCluster, type State } from "../../model/world.ts";
-import { requiresManager } from "../../facts/nodes/constraint.ts";
-import { type Command, type CommandOutcome, eventOf, outcomeOf, standardEvent, unchanged } from "../base/command.ts";
 import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "../base/change-set.ts";
+import { type Command, type CommandOutcome, eventOf, outcomeOf, standardEvent, unchanged } from "../base/command.ts";
+import { findByNameOrId } from "../base/resolve.ts";
+import { patchMap } from "../services/services.ts";
+import { passPinsTo } from "../volumes/host-data.ts";
+import { removeNodeFromDeletion } from "../volumes/volume-deletions.ts";
+import { describeEdgeChanges, patchedEdgeFields } from "./edge-settings.ts";
+import { withdrawInvitationOf } from "./invitations.ts";
 import {
   awaitRemovedHost,
   type NodeRemoval,
@@ -25,14 +33,6 @@ import {
   volumesOnlyOn,
   withHostConfirmedDead,
 } from "./node-data.ts";
-import { describeEdgeChanges, patchedEdgeFields } from "./edge-settings.ts";
-import { findByNameOrId } from "../base/resolve.ts";
-import { deepEqual } from "../../base/canonical.ts";
-import { patchMap } from "../services/services.ts";
-import { removeNodeFromDeletion } from "../volumes/volume-deletions.ts";
-import { withdrawInvitationOf } from "./invitations.ts";
-import { stateAfter } from "../../model/draft-state.ts";
-import { passPinsTo } from "../volumes/host-data.ts";
 
 /** Matches a valid node name. Names are restricted because they appear in task names and on command lines. */
 const NODE_NAME = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,62}$/;

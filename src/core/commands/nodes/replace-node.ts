@@ -2,23 +2,23 @@
 // new one with its settings, so no failure can lose them. Volumes stay bound to the removed node, and their services
 // wait until a user chooses a copy or a backup. Pure.
 
-import { specOf } from "../../facts/services/current-version.ts";
-import { writableHostFolders } from "../../facts/volumes/host-folders.ts";
-import { clusterOf } from "../../facts/nodes/nodes.ts";
-import { isGlobalService } from "../../facts/volumes/copies.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { meetsConstraint } from "../../facts/nodes/constraint.ts";
+import { clusterOf } from "../../facts/nodes/nodes.ts";
+import { specOf } from "../../facts/services/current-version.ts";
+import { isGlobalService } from "../../facts/volumes/copies.ts";
+import { writableHostFolders } from "../../facts/volumes/host-folders.ts";
+import { dataOf, placeOf } from "../../facts/volumes/task-data.ts";
 import type { Node, Service } from "../../model/records.ts";
 import { applyChanges, copyState, type State } from "../../model/world.ts";
-import { meetsConstraint } from "../../facts/nodes/constraint.ts";
-import { type AddedNode, addNode, type HostData, type NewNode } from "./add-node.ts";
 import { type Command, type CommandOutcome, outcomeOf, unchanged } from "../base/command.ts";
-import { confirmDead, removeNode } from "./nodes.ts";
 import { findByNameOrId } from "../base/resolve.ts";
 import { recordLostStandby } from "../cluster/standby-protection.ts";
-import { volumesOnlyOn } from "./node-data.ts";
 import { passPinsTo } from "../volumes/host-data.ts";
-import { dataOf, placeOf } from "../../facts/volumes/task-data.ts";
+import { type AddedNode, addNode, type HostData, type NewNode } from "./add-node.ts";
+import { volumesOnlyOn } from "./node-data.ts";
+import { confirmDead, removeNode } from "./nodes.ts";
 
 /** The caller has made sure that the old node is not connected. */
 export function replaceNode(oldId: NodeId, fields: NewNode, data: HostData): Command<AddedNode> {

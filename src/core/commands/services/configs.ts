@@ -2,25 +2,25 @@
 // them. Pure.
 
 import type { ConfigRequest } from "#contract/services/configs.ts";
-import { specOf } from "../../facts/services/current-version.ts";
-import { StackScope } from "../../grants/stack-scope.ts";
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import { byName } from "../../base/compare.ts";
 import { DavitError } from "../../base/errors.ts";
+import { hasConfinedWriter } from "../../facts/access/confined-stacks.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
+import { specOf } from "../../facts/services/current-version.ts";
+import { StackScope } from "../../grants/stack-scope.ts";
+import type { Service } from "../../model/records.ts";
 import { MAX_STACK_CONFIG_BYTES, type Mount, VOLUME_NAME } from "../../model/services/mounts.ts";
 import { type NamedConfig, namedConfigsOf } from "../../model/services/named-config.ts";
-import type { Service } from "../../model/records.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet, checkRecordVersion, type IfMatch } from "../base/change-set.ts";
+import { type Command, type CommandContext, standardEvent, unchanged } from "../base/command.ts";
+import { findByNameOrId } from "../base/resolve.ts";
 import { contentProblem } from "../checks/check-configs.ts";
 import { validateStackName } from "../checks/check-spec.ts";
 import { throwIfInvalid, validationError } from "../checks/validation-error.ts";
-import { type Command, type CommandContext, standardEvent, unchanged } from "../base/command.ts";
-import { findByNameOrId } from "../base/resolve.ts";
 import { updateServices } from "./update-services.ts";
-import { hasConfinedWriter } from "../../facts/access/confined-stacks.ts";
 
 /**
  * The maximum number of configs of each stack, and of shared configs. The number is limited because every change of a

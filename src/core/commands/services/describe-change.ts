@@ -1,13 +1,13 @@
 // Describes the difference between two service specifications, like "image web:v1 → web:v2, replicas 2 → 3". Commands and
 // the values of environment variables are omitted, because they may be secret. Pure.
 
+import { deepEqual } from "../../base/canonical.ts";
 import { withBrackets } from "../../base/ip-address.ts";
 import { formatRoundedDuration } from "../../facts/services/rollouts.ts";
 import { FILES_FOLDER, PREVIOUS_FILES_FOLDER } from "../../model/functions/function-files.ts";
 import { BUNDLE_FOLDER } from "../../model/functions/function.ts";
-import { deepEqual } from "../../base/canonical.ts";
-import { withShortDigest, shortReference } from "../../model/services/image.ts";
 import { type IngressSpec, routeKey } from "../../model/network/ingress.ts";
+import { withShortDigest, shortReference } from "../../model/services/image.ts";
 import type { Mount } from "../../model/services/mounts.ts";
 import type {
   AutoscaleSpec,

@@ -2,17 +2,17 @@
 // when it starts, so the restart waits until all nodes have the same runtime. The cluster record is updated in the same
 // commit, so the restart happens exactly once, even if the coordinator is killed. Pure.
 
-import { currentVersion } from "../../facts/services/current-version.ts";
+import { deepEqual } from "../../base/canonical.ts";
 import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { isEdgeNode } from "../../facts/nodes/sites.ts";
-import { deepEqual } from "../../base/canonical.ts";
+import { currentVersion } from "../../facts/services/current-version.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
 import type { Service } from "../../model/records.ts";
 import { desiredReplicas } from "../../model/scale.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { type CommandOutcome, standardEvent, unchanged } from "../base/command.ts";
 import { ChangeSet } from "../base/change-set.ts";
+import { type CommandOutcome, standardEvent, unchanged } from "../base/command.ts";
 import { addRestart } from "./services.ts";
 
 /**

@@ -4,16 +4,16 @@
 // the reduced number of replicas. A service that is scaled down is said to sleep. With `sleep: light`, the service
 // keeps one task, whose container is frozen (paused) instead of removed. Pure.
 
-import { currentVersion } from "../../facts/services/current-version.ts";
-import { isLost, nodesAroundTasks } from "../../facts/nodes/nodes.ts";
 import type { ServiceId } from "../../base/ids.ts";
+import { isLost, nodesAroundTasks } from "../../facts/nodes/nodes.ts";
+import { currentVersion } from "../../facts/services/current-version.ts";
 import type { Node, Service } from "../../model/records.ts";
 import { clampToBounds, desiredReplicas, withoutIdleReplicas } from "../../model/scale.ts";
 import type { ServiceMode } from "../../model/services/service-spec.ts";
 import type { State, World } from "../../model/world.ts";
 import type { ActivityFrame } from "../../protocol/frames.ts";
-import { type CommandOutcome, standardEvent, unchanged } from "../base/command.ts";
 import { ChangeSet } from "../base/change-set.ts";
+import { type CommandOutcome, standardEvent, unchanged } from "../base/command.ts";
 
 /**
  * True if scaling to zero applies to the service and would stop tasks. A service is never scaled down during a rollout.

@@ -1,13 +1,13 @@
 // Defines the commands for jobs: run now, cancel, suspend and resume. The commands only save the request. The
 // scheduler creates the runs (the executions of a job). Pure.
 
-import { currentVersion } from "../../facts/services/current-version.ts";
 import { DavitError } from "../../base/errors.ts";
+import { currentVersion } from "../../facts/services/current-version.ts";
 import type { Service } from "../../model/records.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { type Command, unchanged } from "../base/command.ts";
 import { checkRecordVersion, type Unindexed } from "../base/change-set.ts";
+import { type Command, unchanged } from "../base/command.ts";
 import { resolveService } from "../base/resolve.ts";
 import { replaceService, type ServiceRef } from "./services.ts";
 

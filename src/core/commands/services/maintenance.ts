@@ -3,8 +3,8 @@
 import { DavitError } from "../../base/errors.ts";
 import type { Service } from "../../model/records.ts";
 import { versionKey } from "../../model/world.ts";
-import { type Command, unchanged } from "../base/command.ts";
 import { checkRecordVersion, type Unindexed } from "../base/change-set.ts";
+import { type Command, unchanged } from "../base/command.ts";
 import { resolveService } from "../base/resolve.ts";
 import { replaceService, type ServiceRef } from "./services.ts";
 

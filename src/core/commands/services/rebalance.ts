@@ -4,13 +4,13 @@
 import type { MoveView, RebalanceView } from "#contract/services/tasks.ts";
 import { DavitError } from "../../base/errors.ts";
 import { asId, type ServiceId } from "../../base/ids.ts";
-import type { Move } from "../../model/services/move.ts";
+import { taskName } from "../../facts/services/tasks.ts";
 import type { Service } from "../../model/records.ts";
+import type { Move } from "../../model/services/move.ts";
 import type { State, World } from "../../model/world.ts";
 import { planRebalance, type RebalancePlan } from "../../place/rebalance.ts";
-import { taskName } from "../../facts/services/tasks.ts";
-import { type Command, type CommandOutcome, standardEvent, unchanged } from "../base/command.ts";
 import { ChangeSet } from "../base/change-set.ts";
+import { type Command, type CommandOutcome, standardEvent, unchanged } from "../base/command.ts";
 
 /** `stays` lists the services whose tasks are not moved, each with the reason. */
 export type RebalanceResult = Pick<RebalanceView, "moves" | "stays">;

@@ -1,6 +1,7 @@
 // Resumes a failed update when the same specification is deployed again, and ignores its earlier failures. Their cause
 // may have been fixed, for example by pushing a missing image. A failed migration runs again. Pure.
 
+import type { DeployStepView } from "#contract/services/stacks.ts";
 import {
   findFailedAttempt,
   servicesAwaiting,
@@ -13,7 +14,6 @@ import type { Service } from "../../model/records.ts";
 import { isRunSkipped } from "../../model/scale.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import type { DeployStepView } from "#contract/services/stacks.ts";
 import type { ChangeSet } from "../base/change-set.ts";
 import { standardEvent } from "../base/command.ts";
 

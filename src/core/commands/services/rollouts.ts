@@ -2,6 +2,7 @@
 // `service.rolloutRequest`. The scheduler executes the requests and counts them in `rollout.handledRequests`. A
 // command fails with a reason if the rollout's state does not allow the request. Pure.
 
+import { DavitError } from "../../base/errors.ts";
 import {
   isPaused,
   isPausedByFailure,
@@ -9,13 +10,12 @@ import {
   phaseOf,
   manualRollbackVersion,
 } from "../../facts/services/rollouts.ts";
-import { DavitError } from "../../base/errors.ts";
 import type { Service } from "../../model/records.ts";
 import type { Rollout, RolloutRequest } from "../../model/services/rollout.ts";
 import type { State } from "../../model/world.ts";
 import { isPausable } from "../../plan/rollout/start-and-pause.ts";
-import { type Command, unchanged } from "../base/command.ts";
 import { checkRecordVersion, type Unindexed } from "../base/change-set.ts";
+import { type Command, unchanged } from "../base/command.ts";
 import { resolveService } from "../base/resolve.ts";
 import { completionRetryOf } from "./retry-rollout.ts";
 import {

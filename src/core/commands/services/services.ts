@@ -1,42 +1,42 @@
 // Defines the commands for a single service: scale, update, restart, roll back and remove. Each command increments the
 // service's `index` (its revision number) once, or changes nothing. Pure.
 
+import type { ServicePatch } from "#contract/services/services.ts";
+import { DavitError } from "../../base/errors.ts";
+import { optionalField } from "../../base/optional-field.ts";
+import { dashboardOf } from "../../facts/access/dashboard.ts";
 import { inheritedSkip, withCompletedVersions, withSkipIfCompleted } from "../../facts/services/completed-versions.ts";
 import { currentVersion, specOf } from "../../facts/services/current-version.ts";
-import { removedNeedOf } from "../../facts/stacks/removed-needs.ts";
 import { sidecarsByMainId } from "../../facts/services/sidecars.ts";
-import { DavitError } from "../../base/errors.ts";
+import { rollbackTarget, versionsOf } from "../../facts/services/versions.ts";
+import { removedNeedOf } from "../../facts/stacks/removed-needs.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
-import { optionalField } from "../../base/optional-field.ts";
 import type { Service } from "../../model/records.ts";
+import { withoutIdleReplicas, desiredReplicas } from "../../model/scale.ts";
+import { isProgram } from "../../model/services/program.ts";
 import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 import { hasSameSpec } from "../../model/services/spec-hash.ts";
-import type { ServicePatch } from "#contract/services/services.ts";
-import { withoutIdleReplicas, desiredReplicas } from "../../model/scale.ts";
+import { automaticAfter } from "../../model/services/update-policy.ts";
 import { type State, versionKey } from "../../model/world.ts";
+import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "../base/change-set.ts";
+import { type Command, type CommandContext, type CommandOutcome, standardEvent, unchanged } from "../base/command.ts";
+import { resolveService } from "../base/resolve.ts";
 import { checkWithinBounds } from "../checks/check-autoscale.ts";
-import { checkEditedFiles } from "../checks/check-edited-files.ts";
-import { checkStartable } from "../checks/check-startable.ts";
 import { dependentsToRestart } from "../checks/check-dependencies.ts";
-import { dashboardOf } from "../../facts/access/dashboard.ts";
+import { checkEditedFiles } from "../checks/check-edited-files.ts";
+import { validateFunctionData } from "../checks/check-function-data.ts";
 import { findDashboardConflicts } from "../checks/check-ingress.ts";
 import { checkHasOwnReplicas, validateMainServices } from "../checks/check-sidecars.ts";
-import { throwIfInvalid } from "../checks/validation-error.ts";
 import { definitePortConflict, checkReplicas, checkService } from "../checks/check-spec.ts";
-import { type Command, type CommandContext, type CommandOutcome, standardEvent, unchanged } from "../base/command.ts";
-import { describeModeChange, describeSpecChange, joinDifferences } from "./describe-change.ts";
-import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "../base/change-set.ts";
+import { checkStartable } from "../checks/check-startable.ts";
+import { throwIfInvalid } from "../checks/validation-error.ts";
 import { describeDigestChange, nextImageDigest, nextTemplateHash } from "../images/image-digests.ts";
-import { validateFunctionData } from "../checks/check-function-data.ts";
 import { withStoredImage } from "../images/images.ts";
-import { resolveService } from "../base/resolve.ts";
 import { releaseAddress } from "../network/service-address.ts";
+import { needsRestartForFiles } from "../volumes/volume-edits.ts";
+import { describeModeChange, describeSpecChange, joinDifferences } from "./describe-change.ts";
 import { retryFailedRollout } from "./retry-rollout.ts";
 import { addVersion, rejectedAfterRollback, versionBeforeDeployment } from "./versions.ts";
-import { isProgram } from "../../model/services/program.ts";
-import { needsRestartForFiles } from "../volumes/volume-edits.ts";
-import { automaticAfter } from "../../model/services/update-policy.ts";
-import { rollbackTarget, versionsOf } from "../../facts/services/versions.ts";
 
 /**
  * `ref` is a name, ID or ID prefix. `ifMatch` is the index (revision number) that the caller expects the service to

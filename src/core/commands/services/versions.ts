@@ -1,18 +1,18 @@
 // Manages the version history of a service: adds the next version, and deletes old ones. Pure.
 
+import { optionalField } from "../../base/optional-field.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
 import { findRolledBackVersion } from "../../facts/services/rolled-back-images.ts";
 import { isGoodVersion, isRejected, phaseOf } from "../../facts/services/rollouts.ts";
-import { optionalField } from "../../base/optional-field.ts";
+import { versionsOf } from "../../facts/services/versions.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { VERSION_HISTORY_LIMIT } from "../../model/records.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import { specHashes } from "../../model/services/spec-hash.ts";
 import { findCluster, type State, versionKey } from "../../model/world.ts";
-import type { CommandContext } from "../base/command.ts";
 import type { ChangeSet } from "../base/change-set.ts";
+import type { CommandContext } from "../base/command.ts";
 import { nextImageDigest, nextTemplateHash } from "../images/image-digests.ts";
-import { versionsOf } from "../../facts/services/versions.ts";
 
 /** A user's rollback rejects the current version and all that are newer than its target, and accepts the target. */
 export function rejectedAfterRollback(state: State, service: Service, target: number): readonly number[] {

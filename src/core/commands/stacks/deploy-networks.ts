@@ -1,13 +1,13 @@
 // Creates, updates and removes a stack's networks during a deployment. A network exists until the last stack has
 // stopped using it. Pure.
 
-import { specOf } from "../../facts/services/current-version.ts";
 import { deepEqual } from "../../base/canonical.ts";
+import { byName } from "../../base/compare.ts";
+import { specOf } from "../../facts/services/current-version.ts";
 import type { Network, Service } from "../../model/records.ts";
 import type { NetworkSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { addStep, addStepWithEvent, type DeployContext, isOwnedByOtherStack, nameTakenError } from "./deployment.ts";
-import { byName } from "../../base/compare.ts";
 
 export function deployNetwork(deploy: DeployContext, spec: NetworkSpec): void {
   const existing = [...deploy.state.network.values()].find((network) => network.name === spec.name);

@@ -2,32 +2,32 @@
 // volume or network, takes its configs from the stored ones, and allows a service without a stack. Pure.
 
 import type { ServiceRequest } from "#contract/services/services.ts";
+import { deepEqual } from "../../base/canonical.ts";
+import { DavitError } from "../../base/errors.ts";
 import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { usedConfigIds } from "../../facts/services/used-configs.ts";
-import { deepEqual } from "../../base/canonical.ts";
-import { DavitError } from "../../base/errors.ts";
+import type { Service } from "../../model/records.ts";
 import type { Mount } from "../../model/services/mounts.ts";
 import { namedConfigsOf } from "../../model/services/named-config.ts";
-import type { Service } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../../model/services/service-spec.ts";
 import { type State, volumeByName } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
-import { globalVolumeWarnings } from "../warnings/check-global-volumes.ts";
-import { checkStartable } from "../checks/check-startable.ts";
 import type { Command, CommandContext } from "../base/command.ts";
+import { checkStartable } from "../checks/check-startable.ts";
+import { withMissingItemsResolved } from "../cluster/restore.ts";
 import { checkStoredFolders, withStoredImage } from "../images/images.ts";
 import { assignPublishedPorts } from "../network/published-ports.ts";
-import { withMissingItemsResolved } from "../cluster/restore.ts";
 import { createAddressAllocator } from "../network/service-address.ts";
 import { findServiceForUpdate, restartDependents, type ServiceRef } from "../services/services.ts";
+import { withEditsInMounts } from "../volumes/volume-edits.ts";
+import { globalVolumeWarnings } from "../warnings/check-global-volumes.ts";
+import { missingStandbyWarnings, patternTokenWarnings, serviceWarnings } from "../warnings/deploy-warnings.ts";
 import { deployService } from "./deploy-services.ts";
 import { checkPartOfStack, checkRoutes, type DeployResult } from "./deploy-stack.ts";
 import { deployVolume } from "./deploy-volumes.ts";
-import { missingStandbyWarnings, patternTokenWarnings, serviceWarnings } from "../warnings/deploy-warnings.ts";
 import { type DeployContext, isOwnedByOtherStack, nameTakenError } from "./deployment.ts";
 import { resolveSecrets } from "./stack-secrets.ts";
-import { withEditsInMounts } from "../volumes/volume-edits.ts";
 
 /** The stack name that validation uses for a service without a stack. This name appears in error messages. */
 const PLACEHOLDER_STACK_NAME = "service";

@@ -1,19 +1,22 @@
 // Creates, updates and removes a stack's services during a deployment. Pure.
 
-import { currentVersion, specOf } from "../../facts/services/current-version.ts";
-import { itemsMissingAfterRestore } from "../../facts/cluster/missing-items.ts";
-import { mainServiceOf } from "../../facts/services/sidecars.ts";
+import { byName } from "../../base/compare.ts";
 import { DavitError } from "../../base/errors.ts";
-import { shortReference } from "../../model/services/image.ts";
+import { itemsMissingAfterRestore } from "../../facts/cluster/missing-items.ts";
+import { currentVersion, specOf } from "../../facts/services/current-version.ts";
+import { mainServiceOf } from "../../facts/services/sidecars.ts";
+import { routeKey } from "../../model/network/ingress.ts";
 import { matchesPortSpec, type PublishedPort } from "../../model/network/published-port.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { deployedMode } from "../../model/scale.ts";
+import { shortReference } from "../../model/services/image.ts";
 import { isJobMode, type ServiceSpec, type StackSpec } from "../../model/services/service-spec.ts";
 import { hasSameSpec } from "../../model/services/spec-hash.ts";
 import type { State } from "../../model/world.ts";
 import { canResize } from "../../plan/rollout/resize.ts";
-import { hostFolderWarnings } from "../warnings/check-host-folders.ts";
 import { type CommandContext, standardEvent } from "../base/command.ts";
+import { describeDigestChange, shouldResolveTag, nextImageDigest, nextTemplateHash } from "../images/image-digests.ts";
+import { releaseAddress, needsVirtualAddress } from "../network/service-address.ts";
 import {
   describeModeChange,
   describeSpecChange,
@@ -21,15 +24,12 @@ import {
   renderMode,
   renderRoutes,
 } from "../services/describe-change.ts";
-import { describeDigestChange, shouldResolveTag, nextImageDigest, nextTemplateHash } from "../images/image-digests.ts";
-import { releaseAddress, needsVirtualAddress } from "../network/service-address.ts";
-import { applySpec, checkPorts, newService, withoutStoppedFlag } from "../services/services.ts";
 import { completionRetryOf, deployUnchangedService } from "../services/retry-rollout.ts";
-import { stopTasksOnFormerVolumes } from "../volumes/former-volumes.ts";
+import { applySpec, checkPorts, newService, withoutStoppedFlag } from "../services/services.ts";
 import { versionRecord, withSourceOfImage } from "../services/versions.ts";
+import { stopTasksOnFormerVolumes } from "../volumes/former-volumes.ts";
+import { hostFolderWarnings } from "../warnings/check-host-folders.ts";
 import { addStep, type DeployContext, nameTakenError } from "./deployment.ts";
-import { byName } from "../../base/compare.ts";
-import { routeKey } from "../../model/network/ingress.ts";
 
 export function deployService(deploy: DeployContext, spec: ServiceSpec, stackServices: readonly ServiceSpec[]): void {
   const { state } = deploy;

@@ -2,21 +2,37 @@
 // Equivalent settings cause no change. Each step has a description and, if it changes something, an event. A dry run
 // returns the same steps. Pure.
 
-import { specOf } from "../../facts/services/current-version.ts";
-import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
-import { DavitError } from "../../base/errors.ts";
-import type { MissingItem } from "../../model/cluster/restore.ts";
-import { type ServiceSpec, type StackSpec, withImage } from "../../model/services/service-spec.ts";
 import type { DeployStepView } from "#contract/services/stacks.ts";
-import type { State } from "../../model/world.ts";
-import { dependentsToRestart, validateDependencies } from "../checks/check-dependencies.ts";
-import { checkStartable } from "../checks/check-startable.ts";
-import { validateCertificateReferences } from "../network/certificates.ts";
+import { DavitError } from "../../base/errors.ts";
 import { dashboardOf } from "../../facts/access/dashboard.ts";
-import { findDashboardConflicts } from "../checks/check-ingress.ts";
-import { checkStack } from "../checks/check-spec.ts";
-import type { Command, CommandContext } from "../base/command.ts";
+import { specOf } from "../../facts/services/current-version.ts";
+import { findKeptImage, keptImageWarnings } from "../../facts/services/rolled-back-images.ts";
+import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
+import type { MissingItem } from "../../model/cluster/restore.ts";
+import { namedConfigsOf } from "../../model/services/named-config.ts";
+import { type ServiceSpec, type StackSpec, withImage } from "../../model/services/service-spec.ts";
+import type { State } from "../../model/world.ts";
+import { checkRequestedSize } from "../access/limits.ts";
+import { storeSecret } from "../access/secret-values.ts";
 import { ChangeSet } from "../base/change-set.ts";
+import type { Command, CommandContext } from "../base/command.ts";
+import { dependentsToRestart, validateDependencies } from "../checks/check-dependencies.ts";
+import { findDashboardConflicts } from "../checks/check-ingress.ts";
+import type { IncomingSecret } from "../checks/check-secrets.ts";
+import { checkStack } from "../checks/check-spec.ts";
+import { checkStartable } from "../checks/check-startable.ts";
+import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
+import { throwIfInvalid } from "../checks/validation-error.ts";
+import { withMissingItemsResolved } from "../cluster/restore.ts";
+import { checkStoredFolders, withStoredImage } from "../images/images.ts";
+import { validateCertificateReferences } from "../network/certificates.ts";
+import { assignPublishedPorts } from "../network/published-ports.ts";
+import { createAddressAllocator } from "../network/service-address.ts";
+import { addConfigEvent, servicesUsingConfig, storeConfigs } from "../services/configs.ts";
+import { checkAnonymousVolumeNames } from "../volumes/anonymous-volumes.ts";
+import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
+import { globalVolumeWarnings } from "../warnings/check-global-volumes.ts";
+import { swappedVolumeWarnings } from "../warnings/check-swapped-volumes.ts";
 import {
   protectionWarnings,
   unlistedVolumeWarnings,
@@ -24,28 +40,13 @@ import {
   missingStandbyWarnings,
   patternTokenWarnings,
 } from "../warnings/deploy-warnings.ts";
-import { checkAnonymousVolumeNames } from "../volumes/anonymous-volumes.ts";
-import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
-import { throwIfInvalid } from "../checks/validation-error.ts";
-import { withPreviousFiles } from "./previous-files.ts";
-import { checkStoredFolders, withStoredImage } from "../images/images.ts";
-import { checkRequestedSize } from "../access/limits.ts";
-import { withMissingItemsResolved } from "../cluster/restore.ts";
-import { createAddressAllocator } from "../network/service-address.ts";
-import { assignPublishedPorts } from "../network/published-ports.ts";
-import { swappedVolumeWarnings } from "../warnings/check-swapped-volumes.ts";
-import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
-import { globalVolumeWarnings } from "../warnings/check-global-volumes.ts";
-import type { IncomingSecret } from "../checks/check-secrets.ts";
-import { removeSecrets, removeUnlistedSecrets, resolveSecrets } from "./stack-secrets.ts";
-import { type DeployContext, addStep } from "./deployment.ts";
+import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
 import {
   deployService,
   servicesWithChangedTemplate,
   removeServicesExcept,
   specsOutsideStack,
 } from "./deploy-services.ts";
-import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
 import {
   deployVolume,
   mayHaveOtherStacksData,
@@ -56,10 +57,9 @@ import {
   volumesFromBeforePreview,
   withoutOldDataOfKeptVolumes,
 } from "./deploy-volumes.ts";
-import { findKeptImage, keptImageWarnings } from "../../facts/services/rolled-back-images.ts";
-import { storeSecret } from "../access/secret-values.ts";
-import { namedConfigsOf } from "../../model/services/named-config.ts";
-import { addConfigEvent, servicesUsingConfig, storeConfigs } from "../services/configs.ts";
+import { type DeployContext, addStep } from "./deployment.ts";
+import { withPreviousFiles } from "./previous-files.ts";
+import { removeSecrets, removeUnlistedSecrets, resolveSecrets } from "./stack-secrets.ts";
 
 export type DeployResult = {
   readonly stack: string;

@@ -1,14 +1,23 @@
 // Creates and updates a stack's volumes during a deployment, and removes them with the stack. Pure.
 
+import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
+import { formatRoundedDuration } from "../../facts/services/rollouts.ts";
+import { copiesWith, pinOf } from "../../facts/volumes/copies.ts";
+import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
+import { expiresWithPreview } from "../../facts/volumes/preview-volumes.ts";
+import { formerServicesOf, mountsVolume } from "../../facts/volumes/volume-users.ts";
 import type { Change, Service, Volume } from "../../model/records.ts";
 import type { VolumeSpec } from "../../model/services/service-spec.ts";
-import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
-import { formatRoundedDuration } from "../../facts/services/rollouts.ts";
-import { deepEqual } from "../../base/canonical.ts";
 import { volumeByName } from "../../model/world.ts";
+import { putPin } from "../../volumes/copy-list.ts";
+import { observe } from "../../volumes/observe.ts";
+import { withFirstDigest } from "../../volumes/sent-listing.ts";
+import { takeOverImageVolume } from "../volumes/host-data.ts";
 import { keptDataWarning } from "../volumes/kept-volumes.ts";
 import { checkPerReplicaNames } from "../volumes/per-replica-volumes.ts";
+import { describeDeletion, planDataDeletion } from "../volumes/volume-deletions.ts";
+import { editsAfter } from "../volumes/volume-edits.ts";
 import {
   describeSettingsChange,
   hasSameBackupAndReplica,
@@ -18,16 +27,7 @@ import {
   desiredVolume,
   withSettings,
 } from "../volumes/volume-settings.ts";
-import { describeDeletion, planDataDeletion } from "../volumes/volume-deletions.ts";
 import { type DeployContext, nameTakenError, isOwnedByOtherStack, addStepWithEvent, addStep } from "./deployment.ts";
-import { formerServicesOf, mountsVolume } from "../../facts/volumes/volume-users.ts";
-import { expiresWithPreview } from "../../facts/volumes/preview-volumes.ts";
-import { editsAfter } from "../volumes/volume-edits.ts";
-import { copiesWith, pinOf } from "../../facts/volumes/copies.ts";
-import { observe } from "../../volumes/observe.ts";
-import { putPin } from "../../volumes/copy-list.ts";
-import { takeOverImageVolume } from "../volumes/host-data.ts";
-import { withFirstDigest } from "../../volumes/sent-listing.ts";
 
 /**
  * Creates or updates a volume. If no stack owns the volume, `configuredByStack` is the stack that manages its settings for

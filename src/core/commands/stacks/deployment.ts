@@ -1,14 +1,14 @@
 // Defines the context of a deployment that is being computed: its inputs, and the steps and events collected so far.
 // Pure.
 
+import type { DeployStepView } from "#contract/services/stacks.ts";
 import { DavitError } from "../../base/errors.ts";
 import type { PublishedPort } from "../../model/network/published-port.ts";
 import type { Network, Volume } from "../../model/records.ts";
 import type { NetworkSpec, VolumeSpec } from "../../model/services/service-spec.ts";
-import type { DeployStepView } from "#contract/services/stacks.ts";
 import type { State } from "../../model/world.ts";
-import { type CommandContext, standardEvent } from "../base/command.ts";
 import { ChangeSet } from "../base/change-set.ts";
+import { type CommandContext, standardEvent } from "../base/command.ts";
 
 export type DeployContext = {
   readonly state: State;

@@ -2,26 +2,26 @@
 // settings are copied from another service. The scheduler places the task on the node that has its volumes. The task
 // gets no traffic, and its container starts only when a user has attached. Pure.
 
+import { DavitError } from "../../base/errors.ts";
+import { optionalField } from "../../base/optional-field.ts";
+import { programOf } from "../../base/program-name.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
 import { mainServiceOf } from "../../facts/services/sidecars.ts";
-import { DavitError } from "../../base/errors.ts";
 import { nodeSupports } from "../../model/features.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
-import { optionalField } from "../../base/optional-field.ts";
 import type { Service } from "../../model/records.ts";
+import { oneOffName } from "../../model/services/one-off-name.ts";
+import { isProgram } from "../../model/services/program.ts";
 import type { Constraint, ContainerSpec, ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
-import type { IncomingSecret } from "../checks/check-secrets.ts";
-import { checkService } from "../checks/check-spec.ts";
 import { type Command, type CommandOutcome, standardEvent } from "../base/command.ts";
 import { resolveService } from "../base/resolve.ts";
-import { prepareOneOff } from "./deploy-stack.ts";
-import { versionRecord } from "../services/versions.ts";
-import { programOf } from "../../base/program-name.ts";
-import { isProgram } from "../../model/services/program.ts";
-import { oneOffName } from "../../model/services/one-off-name.ts";
+import type { IncomingSecret } from "../checks/check-secrets.ts";
+import { checkService } from "../checks/check-spec.ts";
 import { newService } from "../services/services.ts";
+import { versionRecord } from "../services/versions.ts";
+import { prepareOneOff } from "./deploy-stack.ts";
 
 export type OneOffOptions = Pick<ContainerSpec, "command" | "entrypoint" | "user" | "workingDir" | "env"> & {
   readonly tty: boolean;

@@ -2,17 +2,17 @@
 // assets, so that a page that was loaded before the update still finds its scripts. Assets that were copied from
 // running tasks instead would be lost at a restart. Pure.
 
+import { deepEqual } from "../../base/canonical.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
 import { phaseOf } from "../../facts/services/rollouts.ts";
-import { deepEqual } from "../../base/canonical.ts";
 import {
   FILE_VARIABLES,
   FILES_FOLDER,
   functionHas,
   PREVIOUS_FILES_FOLDER,
 } from "../../model/functions/function-files.ts";
-import type { FolderMount } from "../../model/services/mounts.ts";
 import type { Service } from "../../model/records.ts";
+import type { FolderMount } from "../../model/services/mounts.ts";
 import type { ContainerSpec, ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import type { CommandContext } from "../base/command.ts";

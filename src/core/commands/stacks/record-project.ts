@@ -3,10 +3,10 @@
 
 import type { StackInputs, StackProject, StackSpec } from "#contract/services/service-spec.ts";
 import type { RecordedProjectView } from "#contract/services/stacks.ts";
-import { clusterAfter, clusterOf } from "../../facts/nodes/nodes.ts";
-import { relationOf } from "../../facts/stacks/stack-projects.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import { optionalField } from "../../base/optional-field.ts";
+import { clusterAfter, clusterOf } from "../../facts/nodes/nodes.ts";
+import { relationOf } from "../../facts/stacks/stack-projects.ts";
 import type { Cluster } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import type { Command } from "../base/command.ts";

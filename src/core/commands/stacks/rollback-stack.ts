@@ -3,18 +3,21 @@
 // migration and the updates that wait for it go back together, even if they are from different deployments. Pure.
 
 import type { DeployStepView } from "#contract/services/stacks.ts";
-import { rollbackWarnings } from "../../facts/stacks/rollback-warnings.ts";
+import { byName } from "../../base/compare.ts";
+import { DavitError } from "../../base/errors.ts";
 import { servicesAwaiting } from "../../facts/services/completion.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
 import { isPausedByFailure } from "../../facts/services/rollouts.ts";
-import { DavitError } from "../../base/errors.ts";
+import { rollbackTarget, versionsOf } from "../../facts/services/versions.ts";
+import { rollbackWarnings } from "../../facts/stacks/rollback-warnings.ts";
 import type { Service } from "../../model/records.ts";
 import { isRunSkipped } from "../../model/scale.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
-import { checkEditedFiles, editedFileWarnings } from "../checks/check-edited-files.ts";
 import type { Command } from "../base/command.ts";
+import { checkEditedFiles, editedFileWarnings } from "../checks/check-edited-files.ts";
 import { describeDigestChange } from "../images/image-digests.ts";
+import { describeSpecChange, joinDifferences } from "../services/describe-change.ts";
 import {
   applyRollback,
   checkNothingRemoved,
@@ -22,11 +25,8 @@ import {
   addRollbackConfirmation,
   alreadyBackNote,
 } from "../services/services.ts";
-import { rollbackTarget, versionsOf } from "../../facts/services/versions.ts";
-import type { DeployResult } from "./deploy-stack.ts";
-import { describeSpecChange, joinDifferences } from "../services/describe-change.ts";
-import { byName } from "../../base/compare.ts";
 import { writtenFileWarnings } from "../volumes/volume-edits.ts";
+import type { DeployResult } from "./deploy-stack.ts";
 
 /** Throws `not_found` for an unknown stack, and `conflict` if no service can be rolled back. */
 export function rollbackStack(name: string): Command<DeployResult> {

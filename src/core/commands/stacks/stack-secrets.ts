@@ -1,16 +1,16 @@
 // Updates a stack's secrets during a deployment. Each service specification stores the IDs of its secrets' current
 // values, so a changed value creates a new version. Secrets that are no longer in the Compose file are removed. Pure.
 
-import type { Volume } from "../../model/records.ts";
+import { byName } from "../../base/compare.ts";
+import { hasBackupsEncryptedWith, servicesUsingSecret, volumesUsingSecret } from "../../facts/access/secret-users.ts";
 import { type Secret, secretUses } from "../../model/access/secret.ts";
+import type { Volume } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { type IncomingSecret, validateStackSecrets, validateSecretVariables } from "../checks/check-secrets.ts";
-import type { DeployContext } from "./deployment.ts";
-import { throwIfInvalid } from "../checks/validation-error.ts";
-import { hasBackupsEncryptedWith, servicesUsingSecret, volumesUsingSecret } from "../../facts/access/secret-users.ts";
-import { byName } from "../../base/compare.ts";
 import { secretValueLookup, withSecretValues, recordSecretChange } from "../access/secret-values.ts";
+import { type IncomingSecret, validateStackSecrets, validateSecretVariables } from "../checks/check-secrets.ts";
+import { throwIfInvalid } from "../checks/validation-error.ts";
+import type { DeployContext } from "./deployment.ts";
 
 /** Writes the IDs of the current secret values into the services. Throws if a secret is missing or used incorrectly. */
 export function resolveSecrets(

@@ -2,10 +2,10 @@
 // volume of the Compose file has the same name, a hash is appended. Adding or removing that other volume would
 // therefore change the anonymous volume's name, and the service would mount different data. Pure.
 
-import { specOf } from "../../facts/services/current-version.ts";
 import { DavitError } from "../../base/errors.ts";
-import { unusedVolumeName } from "../../model/volumes/folder-volume.ts";
+import { specOf } from "../../facts/services/current-version.ts";
 import type { ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
+import { unusedVolumeName } from "../../model/volumes/folder-volume.ts";
 import type { State } from "../../model/world.ts";
 
 /** Throws `conflict` if the deployment would add or remove the hash in the name of an anonymous volume. */

@@ -1,13 +1,13 @@
 // Keeps a migration from running again only because its volumes have gone to another node with the same files. Its
 // completed task cannot stay, because its container holds the copy that was left. Pure.
 
+import { withCompletedVersions } from "../../facts/services/completed-versions.ts";
 import { upToDateTasks } from "../../facts/services/completion.ts";
 import { isCompleted, hasCompletedUnexpectedly } from "../../facts/services/tasks.ts";
 import { servicesMounting } from "../../facts/volumes/volume-users.ts";
 import type { Volume } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import type { ChangeSet } from "../base/change-set.ts";
-import { withCompletedVersions } from "../../facts/services/completed-versions.ts";
 
 export function keepCompleted(state: State, changeSet: ChangeSet, volumes: readonly Volume[]): void {
   for (const service of new Set(volumes.flatMap((volume) => servicesMounting(state, volume)))) {

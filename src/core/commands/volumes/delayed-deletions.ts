@@ -1,19 +1,19 @@
 // Decides whether a deletion of a volume's data must wait, and cancels one whose facts have changed since the user agreed
 // to it: the current data is lost or replaced, or somebody has written to the data that was to go. Pure.
 
-import { clusterOf, nodeName, putCluster } from "../../facts/nodes/nodes.ts";
-import { copyOn, dataNodesOf, isDataMissing } from "../../facts/volumes/copies.ts";
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { clusterOf, nodeName, putCluster } from "../../facts/nodes/nodes.ts";
+import { copyOn, dataNodesOf, isDataMissing } from "../../facts/volumes/copies.ts";
 import type { PendingDataDeletion, VolumeDeletion } from "../../model/nodes/host-leftovers.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { VolumePin } from "../../model/volumes/volume-pin.ts";
 import { type State, volumeByName, type World } from "../../model/world.ts";
 import type { StoredVolume } from "../../protocol/volume-store-calls.ts";
-import { type CommandOutcome, eventOf, outcomeOf, unchanged, type Update } from "../base/command.ts";
-import { ChangeSet } from "../base/change-set.ts";
-import { observe } from "../../volumes/observe.ts";
 import { putPin } from "../../volumes/copy-list.ts";
+import { observe } from "../../volumes/observe.ts";
+import { ChangeSet } from "../base/change-set.ts";
+import { type CommandOutcome, eventOf, outcomeOf, unchanged, type Update } from "../base/command.ts";
 import { putDeletion, removeNodeFromDeletion } from "./volume-deletions.ts";
 
 /**

@@ -2,13 +2,13 @@
 // The choice is needed only if every node that can run the volume's services has an old (outdated) copy of the volume.
 // No task is placed on a node with an old copy, so an empty volume must first replace that copy. Pure.
 
-import { hasOtherDataOn } from "../../facts/volumes/volume-replicas.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { copyOn, isWithoutCurrentCopy, pinOf } from "../../facts/volumes/copies.ts";
+import { hasOtherDataOn } from "../../facts/volumes/volume-replicas.ts";
+import { isMountedByGlobalService, mountedTogether } from "../../facts/volumes/volume-users.ts";
 import type { Volume } from "../../model/records.ts";
 import type { World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
-import { isMountedByGlobalService, mountedTogether } from "../../facts/volumes/volume-users.ts";
-import { copyOn, isWithoutCurrentCopy, pinOf } from "../../facts/volumes/copies.ts";
 
 /** The node, and the volumes whose old copies on that node must be replaced by empty volumes. */
 export type EmptyStart = { readonly nodeId: NodeId; readonly volumesWithOldCopy: readonly Volume[] };

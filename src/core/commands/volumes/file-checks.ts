@@ -1,25 +1,25 @@
 // Decides which copies of a `./file` or `./folder` their nodes must check for writes, and records the answers. The
 // first write makes the current copy data. A copy that davit has left behind is old data only if it has writes. Pure.
 
+import { deepEqual } from "../../base/canonical.ts";
+import type { NodeId } from "../../base/ids.ts";
+import { nodeName } from "../../facts/nodes/nodes.ts";
+import { hasTerminated } from "../../facts/services/tasks.ts";
 import { volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
 import { copiesWith, isDataMissing, pinOf } from "../../facts/volumes/copies.ts";
-import { nodeName } from "../../facts/nodes/nodes.ts";
 import { hasSentFiles } from "../../facts/volumes/sent-files.ts";
-import { hasTerminated } from "../../facts/services/tasks.ts";
 import { volumeReplicaOf } from "../../facts/volumes/volume-replicas.ts";
 import { transferOf } from "../../facts/volumes/volume-transfers.ts";
 import { nodeSupports } from "../../model/features.ts";
-import type { NodeId } from "../../base/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import type { CopyContent } from "../../model/volumes/sent-files.ts";
+import type { InactiveCopy } from "../../model/volumes/volume-pin.ts";
 import type { State } from "../../model/world.ts";
+import { configurationGroupOf } from "../../volumes/configuration-groups.ts";
 import { putPin } from "../../volumes/copy-list.ts";
 import { observe } from "../../volumes/observe.ts";
 import { type Command, eventOf, outcomeOf, unchanged } from "../base/command.ts";
 import { removeStaleData } from "./volumes.ts";
-import type { InactiveCopy } from "../../model/volumes/volume-pin.ts";
-import { configurationGroupOf } from "../../volumes/configuration-groups.ts";
-import { deepEqual } from "../../base/canonical.ts";
 
 export type FileCheck = {
   readonly volume: Volume;

@@ -1,12 +1,12 @@
 // Maps bind-mounted folders next to the Compose file to volumes. The first deployment creates the volumes and stores
 // which volume belongs to which folder, so later deployments from any machine use the same data. Pure.
 
-import { usedConfigIds } from "../../facts/services/used-configs.ts";
 import { DavitError } from "../../base/errors.ts";
-import { unusedVolumeName } from "../../model/volumes/folder-volume.ts";
+import { usedConfigIds } from "../../facts/services/used-configs.ts";
 import type { Volume } from "../../model/records.ts";
 import type { Mount } from "../../model/services/mounts.ts";
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../../model/services/service-spec.ts";
+import { unusedVolumeName } from "../../model/volumes/folder-volume.ts";
 import type { State } from "../../model/world.ts";
 import { withEditsInMounts } from "./volume-edits.ts";
 

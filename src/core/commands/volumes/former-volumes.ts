@@ -1,8 +1,8 @@
 // Stops the tasks that wait for a volume which their service has left, after a restore of the coordinator. An update
 // keeps an old task until the new one is prepared, so such a task would start as soon as the volume's hold ends. Pure.
 
-import { templateMounts } from "../../facts/volumes/per-replica-volumes.ts";
 import type { ServiceId } from "../../base/ids.ts";
+import { templateMounts } from "../../facts/volumes/per-replica-volumes.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";

@@ -1,9 +1,9 @@
 // Follows the data that davit cannot copy, in a host's folder or an image's VOLUME, when its host is replaced or a Compose
 // file gives it a name. Pure.
 
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { folderPinsOf, nodeOfPin } from "../../facts/volumes/host-folders.ts";
 import { imageVolumePinsOf } from "../../facts/volumes/image-volumes.ts";
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
 import type { FolderPin, ImageVolumePin } from "../../model/volumes/volume-pin.ts";
 import type { State } from "../../model/world.ts";

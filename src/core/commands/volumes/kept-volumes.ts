@@ -2,15 +2,15 @@
 // that data: its services start on that node, or wait for it. Pure.
 
 import { clusterOf, nodeName } from "../../facts/nodes/nodes.ts";
+import { hasRecordedData } from "../../facts/volumes/blocked-volumes.ts";
+import { holdersOf, pinOf } from "../../facts/volumes/copies.ts";
 import { mountedVolumeName } from "../../facts/volumes/per-replica-volumes.ts";
+import { keptDataOf, volumeExists, hasDriverSettings } from "../../facts/volumes/removed-volumes.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import { type ServiceSpec, isNodeLocalVolume } from "../../model/services/service-spec.ts";
 import type { RemovedVolumeWithData } from "../../model/volumes/volume-pin.ts";
 import { findCluster, type State } from "../../model/world.ts";
 import { type Inventories, isMissingOnNode } from "../../volumes/inventory.ts";
-import { hasRecordedData } from "../../facts/volumes/blocked-volumes.ts";
-import { keptDataOf, volumeExists, hasDriverSettings } from "../../facts/volumes/removed-volumes.ts";
-import { holdersOf, pinOf } from "../../facts/volumes/copies.ts";
 
 /** `state` must be the state from before the volumes were removed. */
 export function recordRemovedVolumesWithData(state: State, volumes: readonly Volume[]): readonly Change[] {

@@ -1,8 +1,8 @@
 // Handles a move whose target lacks space because it has an old copy. `--delete-previous` may delete only the old copy of
 // the volume that the user has named, not those of the volumes that move along. Pure.
 
-import { oldDataNodesOf } from "../../facts/volumes/volume-replicas.ts";
 import { DavitError } from "../../base/errors.ts";
+import { oldDataNodesOf } from "../../facts/volumes/volume-replicas.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeTransfer } from "../../model/volumes/volume-transfer.ts";
 import type { State } from "../../model/world.ts";

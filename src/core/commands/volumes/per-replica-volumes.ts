@@ -1,8 +1,8 @@
 // Handles per-replica volumes (`x-davit.per_replica`), where each replica of a service has its own volume. Resolves
 // which volume a command refers to, and reports the data that remains after scaling down. Pure.
 
-import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
 import { DavitError } from "../../base/errors.ts";
+import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
 import type { Volume } from "../../model/records.ts";
 import type { ServiceSpec, VolumeSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";

@@ -2,11 +2,15 @@
 // services start from the replica. This happens on request, or automatically if the replica is recent enough. The data
 // on the lost node remains as stale data and is never reused automatically. Pure.
 
+import { isLastBackupGone } from "../../backups/presence.ts";
+import { DavitError } from "../../base/errors.ts";
+import type { NodeId, VolumeId } from "../../base/ids.ts";
 import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
 import { isLost, nodeName } from "../../facts/nodes/nodes.ts";
 import { formatRoundedDuration } from "../../facts/services/rollouts.ts";
 import { hasReleasedResources, taskReplacementDelayMs } from "../../facts/services/tasks.ts";
 import { checkNotBlocked, volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
+import { copiesWith, copyOn, isDataMissing, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
 import {
   hasEarlierData,
   volumeReplicaOf,
@@ -14,8 +18,7 @@ import {
   replicationLagMs,
   oldDataNodesOf,
 } from "../../facts/volumes/volume-replicas.ts";
-import { DavitError } from "../../base/errors.ts";
-import type { NodeId, VolumeId } from "../../base/ids.ts";
+import { mountedTogether } from "../../facts/volumes/volume-users.ts";
 import type { Volume } from "../../model/records.ts";
 import { matchesStack } from "../../model/services/stack-name.ts";
 import type { VolumeBackup } from "../../model/volumes/volume-backup.ts";
@@ -23,17 +26,14 @@ import type { VolumePin } from "../../model/volumes/volume-pin.ts";
 import type { VolumeReplica } from "../../model/volumes/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
+import { putPin, withFields } from "../../volumes/copy-list.ts";
 import { unfinishedSyncAdvice } from "../../volumes/data-advice.ts";
-import { type Command, type CommandOutcome, eventOf, unchanged, type Update } from "../base/command.ts";
-import { isLastBackupGone } from "../../backups/presence.ts";
+import { makeCurrent } from "../../volumes/make-current.ts";
 import { ChangeSet } from "../base/change-set.ts";
+import { type Command, type CommandOutcome, eventOf, unchanged, type Update } from "../base/command.ts";
 import { endRestore } from "./end-restores.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
-import { mountedTogether } from "../../facts/volumes/volume-users.ts";
 import { stopTasksOnOtherNodes } from "./volumes.ts";
-import { copiesWith, copyOn, isDataMissing, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
-import { makeCurrent } from "../../volumes/make-current.ts";
-import { putPin, withFields } from "../../volumes/copy-list.ts";
 
 /**
  * How long the primary node must be unresponsive before its replica is promoted automatically. A host that is only

@@ -2,20 +2,20 @@
 // answers they move like data, because a task may still write as it stops. Otherwise the new node gets the sent files.
 // The scheduler runs this before each plan, so that a drain or a shutdown waits for the move. Pure.
 
-import { nodesWith, pinOf } from "../../facts/volumes/copies.ts";
-import { specOf } from "../../facts/services/current-version.ts";
+import { byName } from "../../base/compare.ts";
+import { type IdSource, type NodeId, idSourceFrom } from "../../base/ids.ts";
 import { findUnmetConstraint } from "../../facts/nodes/node-constraints.ts";
 import { engineDownCondition, nodeName } from "../../facts/nodes/nodes.ts";
+import { specOf } from "../../facts/services/current-version.ts";
+import { isCompleted, isDownDuringEngineOutage, templateOf } from "../../facts/services/tasks.ts";
+import { nodesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
 import { isConfiguration } from "../../facts/volumes/sent-files.ts";
 import { dataOf } from "../../facts/volumes/task-data.ts";
-import { isCompleted, isDownDuringEngineOutage, templateOf } from "../../facts/services/tasks.ts";
 import { OLD_COPY_REASON, oldDataNodesOf } from "../../facts/volumes/volume-replicas.ts";
 import { transferOf } from "../../facts/volumes/volume-transfers.ts";
-import { byName } from "../../base/compare.ts";
 import { DraftState } from "../../model/draft-state.ts";
 import { nodeSupports } from "../../model/features.ts";
-import { type IdSource, type NodeId, idSourceFrom } from "../../base/ids.ts";
 import type { Change, EventDraft, Task, Volume } from "../../model/records.ts";
 import type { State, World } from "../../model/world.ts";
 import { unavailabilityOf } from "../../place/place.ts";
@@ -26,8 +26,8 @@ import { putPin } from "../../volumes/copy-list.ts";
 import { makeCurrent } from "../../volumes/make-current.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { type CommandOutcome, eventOf, outcomeOf } from "../base/command.ts";
-import { stopTasksOnOtherNodes } from "./volumes.ts";
 import { keepCompleted } from "./completed-services.ts";
+import { stopTasksOnOtherNodes } from "./volumes.ts";
 
 /** Each attempt may stop the services, so a move that has failed is not repeated at once. */
 const MOVE_RETRY_MS = 120_000;

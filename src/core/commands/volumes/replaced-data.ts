@@ -3,9 +3,9 @@
 
 import type { NodeId, VolumeId } from "../../base/ids.ts";
 import type { Volume } from "../../model/records.ts";
-import type { ChangeSet } from "../base/change-set.ts";
-import { makeCurrent } from "../../volumes/make-current.ts";
 import { putPin } from "../../volumes/copy-list.ts";
+import { makeCurrent } from "../../volumes/make-current.ts";
+import type { ChangeSet } from "../base/change-set.ts";
 
 /**
  * Returns the name of the volume for the replaced data. The name is the same for every attempt of an operation, so a

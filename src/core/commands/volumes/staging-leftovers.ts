@@ -1,9 +1,9 @@
 // Records leftovers: staging volumes (temporary volumes that receive copied data) that could not be deleted yet.
 // `davit volume ls` lists them. Pure.
 
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import type { StagingLeftover } from "../../model/volumes/staging-volume.ts";
 import type { State } from "../../model/world.ts";
 import { type CommandOutcome, outcomeOf, unchanged } from "../base/command.ts";

@@ -2,33 +2,33 @@
 // is an import. The flag `isLocked` keeps the volumes' services stopped. `VolumeTransferController` copies the data.
 // Pure.
 
-import { nodeName } from "../../facts/nodes/nodes.ts";
-import { volumeExists } from "../../facts/volumes/removed-volumes.ts";
-import { volumeReplicaOf } from "../../facts/volumes/volume-replicas.ts";
-import { jobsDelayingTransfer, tasksUsingTransfer, transferOf } from "../../facts/volumes/volume-transfers.ts";
-import { hasUnfinishedMove } from "../../facts/volumes/staging-volumes.ts";
+import { backupChangesAfterTransfer } from "../../backups/ownership.ts";
 import { DavitError } from "../../base/errors.ts";
 import { idSourceFrom, type NodeId, type VolumeId } from "../../base/ids.ts";
+import { nodeName } from "../../facts/nodes/nodes.ts";
+import { isDataMissing, nodesWith, pinOf, copyOn } from "../../facts/volumes/copies.ts";
+import { expiresWithPreview } from "../../facts/volumes/preview-volumes.ts";
+import { volumeExists } from "../../facts/volumes/removed-volumes.ts";
+import { hasUnfinishedMove } from "../../facts/volumes/staging-volumes.ts";
+import { volumeReplicaOf } from "../../facts/volumes/volume-replicas.ts";
+import { jobsDelayingTransfer, tasksUsingTransfer, transferOf } from "../../facts/volumes/volume-transfers.ts";
+import { isMountedByGlobalService } from "../../facts/volumes/volume-users.ts";
 import type { EventDraft, Volume } from "../../model/records.ts";
+import type { VolumePin } from "../../model/volumes/volume-pin.ts";
 import type { UnfinishedMove, VolumeTransfer } from "../../model/volumes/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { upgradeWaitReason } from "../../protocol/volume-operations.ts";
-import { eventOf, outcomeOf, unchanged, type Update } from "../base/command.ts";
-import { recordReplacedData } from "./replaced-data.ts";
-import { addUnfinishedMove } from "./unfinished-moves.ts";
-import { isMountedByGlobalService } from "../../facts/volumes/volume-users.ts";
-import { ChangeSet } from "../base/change-set.ts";
-import { backupChangesAfterTransfer } from "../../backups/ownership.ts";
-import { switchData } from "./volumes.ts";
-import { volumesToSwitch } from "../../volumes/volume-groups.ts";
-import { expiresWithPreview } from "../../facts/volumes/preview-volumes.ts";
-import { isDataMissing, nodesWith, pinOf, copyOn } from "../../facts/volumes/copies.ts";
+import { putPin } from "../../volumes/copy-list.ts";
 import { makeCurrent } from "../../volumes/make-current.ts";
 import { observe } from "../../volumes/observe.ts";
-import { putPin } from "../../volumes/copy-list.ts";
+import { volumesToSwitch } from "../../volumes/volume-groups.ts";
+import { ChangeSet } from "../base/change-set.ts";
+import { eventOf, outcomeOf, unchanged, type Update } from "../base/command.ts";
 import { keepCompleted } from "./completed-services.ts";
-import type { VolumePin } from "../../model/volumes/volume-pin.ts";
+import { recordReplacedData } from "./replaced-data.ts";
+import { addUnfinishedMove } from "./unfinished-moves.ts";
+import { switchData } from "./volumes.ts";
 
 export type WorldOf = (state: State) => World;
 

@@ -3,15 +3,15 @@
 // the target node is back, the data becomes "replaced data": a separate volume that the user can inspect or delete.
 // The first sync of a volume replica (a standby copy) is treated alike if its source node was given up. Pure.
 
+import { asId, type VolumeId } from "../../base/ids.ts";
 import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
+import { copyOn, pinOf } from "../../facts/volumes/copies.ts";
 import { isAbandonedFirstCopy } from "../../facts/volumes/volume-replicas.ts";
 import { nodeSupports } from "../../model/features.ts";
-import { asId, type VolumeId } from "../../base/ids.ts";
 import type { Change } from "../../model/records.ts";
 import type { UnfinishedMove } from "../../model/volumes/volume-transfer.ts";
 import type { State } from "../../model/world.ts";
 import { outcomeOf, unchanged, type Update } from "../base/command.ts";
-import { copyOn, pinOf } from "../../facts/volumes/copies.ts";
 
 /**
  * Removes a replica whose source node was given up before the first sync was complete. Protects the replica's staging

@@ -1,27 +1,27 @@
 // Defines the command that switches a volume back to stale data: an old copy on another node, or data that an import or
 // a restore replaced. The data that was in use is kept as stale data, so the command can be undone. Pure.
 
+import { DavitError } from "../../base/errors.ts";
+import { clusterOf, nodeName } from "../../facts/nodes/nodes.ts";
+import { checkNotBlocked } from "../../facts/volumes/blocked-volumes.ts";
 import { dataNodesOf, isDataMissing, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { volumeReplicaOf } from "../../facts/volumes/volume-replicas.ts";
-import { checkNotBlocked } from "../../facts/volumes/blocked-volumes.ts";
 import { checkNotPaused, transferInProgressError, transferOf } from "../../facts/volumes/volume-transfers.ts";
-import { clusterOf, nodeName } from "../../facts/nodes/nodes.ts";
-import { DavitError } from "../../base/errors.ts";
+import { isMountedOnlyGlobally, servicesMounting } from "../../facts/volumes/volume-users.ts";
 import { nodeSupports } from "../../model/features.ts";
 import type { Node, Volume } from "../../model/records.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { checkComesBackTogether } from "../../volumes/same-moment.ts";
+import { sameMomentOf, volumesToSwitch } from "../../volumes/volume-groups.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { type Command, type CommandContext, type CommandOutcome, eventOf, unchanged } from "../base/command.ts";
 import { findByNameOrId } from "../base/resolve.ts";
+import { cancelDeletionOn, checkNoPendingDeletion } from "./delayed-deletions.ts";
 import { endRestore } from "./end-restores.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
-import { sameMomentOf, volumesToSwitch } from "../../volumes/volume-groups.ts";
 import { putNewImport } from "./volume-transfers.ts";
-import { isMountedOnlyGlobally, servicesMounting } from "../../facts/volumes/volume-users.ts";
 import { switchData } from "./volumes.ts";
-import { cancelDeletionOn, checkNoPendingDeletion } from "./delayed-deletions.ts";
 
 export type UseVolumeDataInput = {
   readonly ref: string;

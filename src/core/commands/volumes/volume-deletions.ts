@@ -1,17 +1,17 @@
 // Records the deletion of a volume's data on each node, so that a new volume with the same name starts empty. A deletion
 // that is not possible now is tried again later, unless delayed-deletions.ts cancels it. Pure.
 
-import { isNodeAway, nodeName } from "../../facts/nodes/nodes.ts";
-import { volumeExists } from "../../facts/volumes/removed-volumes.ts";
-import { copiesWith, isDataMissing, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
-import { nodeSupports } from "../../model/features.ts";
 import type { NodeId } from "../../base/ids.ts";
-import type { PendingDataDeletion, VolumeDeletion } from "../../model/nodes/host-leftovers.ts";
 import { optionalField } from "../../base/optional-field.ts";
+import { isNodeAway, nodeName } from "../../facts/nodes/nodes.ts";
+import { copiesWith, isDataMissing, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
+import { volumeExists } from "../../facts/volumes/removed-volumes.ts";
+import { mayHaveDataOf } from "../../facts/volumes/volume-users.ts";
+import { nodeSupports } from "../../model/features.ts";
+import type { PendingDataDeletion, VolumeDeletion } from "../../model/nodes/host-leftovers.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import { type State, volumeByName } from "../../model/world.ts";
 import { eventOf, outcomeOf, unchanged, type Update } from "../base/command.ts";
-import { mayHaveDataOf } from "../../facts/volumes/volume-users.ts";
 
 export type DeletionPlan = {
   readonly changes: readonly Change[];

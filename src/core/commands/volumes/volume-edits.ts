@@ -1,17 +1,17 @@
 // Records the edited files of a writable `./file` or `./folder`, and names them in the mounts of the deployed services.
 // That makes a new version of each, whose tasks put the files in place when they start. Pure.
 
-import { specOf } from "../../facts/services/current-version.ts";
-import { currentEditOf, editIdOf, editOf } from "../../facts/volumes/sent-files.ts";
 import { optionalField } from "../../base/optional-field.ts";
-import type { Volume, Service } from "../../model/records.ts";
-import type { VolumeEdit } from "../../model/volumes/sent-files.ts";
-import { type ServiceSpec, type VolumeSpec, isJobMode } from "../../model/services/service-spec.ts";
 import { withSetFields } from "../../base/set-fields.ts";
-import { type State, volumeByName, versionKey } from "../../model/world.ts";
+import { specOf } from "../../facts/services/current-version.ts";
 import { isCompleted } from "../../facts/services/tasks.ts";
-import { servicesMounting } from "../../facts/volumes/volume-users.ts";
 import { copiesWith, pinOf } from "../../facts/volumes/copies.ts";
+import { currentEditOf, editIdOf, editOf } from "../../facts/volumes/sent-files.ts";
+import { servicesMounting } from "../../facts/volumes/volume-users.ts";
+import type { Volume, Service } from "../../model/records.ts";
+import { type ServiceSpec, type VolumeSpec, isJobMode } from "../../model/services/service-spec.ts";
+import type { VolumeEdit } from "../../model/volumes/sent-files.ts";
+import { type State, volumeByName, versionKey } from "../../model/world.ts";
 
 /** A volume whose tasks have not started for more deployments than this has unknown files, which count as data. */
 const MAX_FORMER_EDITS = 50;

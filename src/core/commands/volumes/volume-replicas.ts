@@ -3,10 +3,12 @@
 // swapping it into place. `VolumeReplicaController` executes the steps, and `promoteVolumeReplica` handles failover.
 // Pure.
 
-import { specOf } from "../../facts/services/current-version.ts";
+import { deepEqual } from "../../base/canonical.ts";
+import type { NodeId, VolumeId } from "../../base/ids.ts";
+import { mayRunOn } from "../../facts/nodes/node-constraints.ts";
 import { isLost } from "../../facts/nodes/nodes.ts";
+import { specOf } from "../../facts/services/current-version.ts";
 import { volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
-import { hasUnfinishedMove } from "../../facts/volumes/staging-volumes.ts";
 import {
   copyOn,
   createdNodesOf,
@@ -15,6 +17,7 @@ import {
   nodesWith,
   pinOf,
 } from "../../facts/volumes/copies.ts";
+import { hasUnfinishedMove } from "../../facts/volumes/staging-volumes.ts";
 import {
   hasOtherDataOn,
   isAbandonedFirstCopy,
@@ -24,22 +27,19 @@ import {
   oldDataNodesOf,
 } from "../../facts/volumes/volume-replicas.ts";
 import { NO_SPACE_REASON } from "../../facts/volumes/volume-transfers.ts";
-import { deepEqual } from "../../base/canonical.ts";
-import type { DataHistory } from "../../model/volumes/data-history.ts";
+import { mountsVolume, servicesMounting } from "../../facts/volumes/volume-users.ts";
 import { nodeSupports } from "../../model/features.ts";
-import type { NodeId, VolumeId } from "../../base/ids.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
+import type { DataHistory } from "../../model/volumes/data-history.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS, type VolumeReplica } from "../../model/volumes/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
-import { mayRunOn } from "../../facts/nodes/node-constraints.ts";
 import { bestNodeFor } from "../../place/volume-move.ts";
-import { eventOf, unchanged, type Update } from "../base/command.ts";
-import { ChangeSet } from "../base/change-set.ts";
-import { mountsVolume, servicesMounting } from "../../facts/volumes/volume-users.ts";
-import { MAX_FAILED_TRIES, mustWaitForTransfer } from "./transfer-stages.ts";
-import { volumeGroupOf } from "../../volumes/volume-groups.ts";
-import { observe } from "../../volumes/observe.ts";
 import { putPin, withFields } from "../../volumes/copy-list.ts";
+import { observe } from "../../volumes/observe.ts";
+import { volumeGroupOf } from "../../volumes/volume-groups.ts";
+import { ChangeSet } from "../base/change-set.ts";
+import { eventOf, unchanged, type Update } from "../base/command.ts";
+import { MAX_FAILED_TRIES, mustWaitForTransfer } from "./transfer-stages.ts";
 
 /**
  * Returns the changes that make the replica records match the volumes' replica settings (`copy`). Template volumes are

@@ -4,13 +4,13 @@
 
 import { deepEqual } from "../../base/canonical.ts";
 import { optionalField } from "../../base/optional-field.ts";
+import { servicesMounting, stacksMounting } from "../../facts/volumes/volume-users.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeSpec } from "../../model/services/service-spec.ts";
-import type { State } from "../../model/world.ts";
-import type { Unindexed } from "../base/change-set.ts";
-import { servicesMounting, stacksMounting } from "../../facts/volumes/volume-users.ts";
-import type { BackupHooks } from "../../protocol/backup-calls.ts";
 import { allSentFilesOf } from "../../model/volumes/sent-files.ts";
+import type { State } from "../../model/world.ts";
+import type { BackupHooks } from "../../protocol/backup-calls.ts";
+import type { Unindexed } from "../base/change-set.ts";
 
 type Settings = {
   readonly labels: VolumeSpec["labels"];

@@ -2,9 +2,12 @@
 // user. A transfer is a stored record, so it survives a coordinator restart. A transfer without `from` is an import.
 // transfer-stages.ts has the steps that follow. Pure.
 
+import { DavitError } from "../../base/errors.ts";
+import type { NodeId } from "../../base/ids.ts";
 import { nodeName } from "../../facts/nodes/nodes.ts";
-import { dataNodesOf, isDataMissing, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { checkNotBlocked } from "../../facts/volumes/blocked-volumes.ts";
+import { dataNodesOf, isDataMissing, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
+import { hasUnfinishedMove } from "../../facts/volumes/staging-volumes.ts";
 import { OLD_COPY_REASON, oldDataNodesOf } from "../../facts/volumes/volume-replicas.ts";
 import {
   checkNoRestore,
@@ -13,21 +16,18 @@ import {
   transferOf,
   uncopyableReason,
 } from "../../facts/volumes/volume-transfers.ts";
-import { hasUnfinishedMove } from "../../facts/volumes/staging-volumes.ts";
-import { DavitError } from "../../base/errors.ts";
+import { isMountedByGlobalService, servicesMounting } from "../../facts/volumes/volume-users.ts";
 import { type Feature, nodeSupports } from "../../model/features.ts";
-import type { NodeId } from "../../base/ids.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
 import type { VolumeTransfer } from "../../model/volumes/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
 import { bestNodeFor, partnerProblem, targetNodeProblem } from "../../place/volume-move.ts";
-import { type Command, type CommandOutcome, eventOf, outcomeOf, unchanged } from "../base/command.ts";
-import { isMountedByGlobalService, servicesMounting } from "../../facts/volumes/volume-users.ts";
-import { resolveDataVolume } from "./per-replica-volumes.ts";
-import { findByNameOrId } from "../base/resolve.ts";
-import { cancelTransfer, endMoveAndKeepData, type WorldOf } from "./transfer-stages.ts";
 import { volumeGroupOf } from "../../volumes/volume-groups.ts";
+import { type Command, type CommandOutcome, eventOf, outcomeOf, unchanged } from "../base/command.ts";
+import { findByNameOrId } from "../base/resolve.ts";
 import { checkNoPendingDeletion } from "./delayed-deletions.ts";
+import { resolveDataVolume } from "./per-replica-volumes.ts";
+import { cancelTransfer, endMoveAndKeepData, type WorldOf } from "./transfer-stages.ts";
 
 export type MoveInput = {
   readonly ref: string;

@@ -1,6 +1,13 @@
 // Defines the commands that remove a volume, delete its stale data, or abandon its data so that its services can start
 // elsewhere. davit never deletes data on nodes unless a user requests it. Pure.
 
+import { clearBackupRefusal, releaseBackupRepositories } from "../../backups/ownership.ts";
+import { deepEqual } from "../../base/canonical.ts";
+import { DavitError } from "../../base/errors.ts";
+import type { NodeId } from "../../base/ids.ts";
+import { clusterOf } from "../../facts/nodes/nodes.ts";
+import { hasReleasedResources, taskName } from "../../facts/services/tasks.ts";
+import { checkNotBlocked, hasRecordedData, unknownHostsThatMayHaveData } from "../../facts/volumes/blocked-volumes.ts";
 import {
   copyOn,
   createdNodesOf,
@@ -12,39 +19,32 @@ import {
   tiedNodesOf,
 } from "../../facts/volumes/copies.ts";
 import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
-import { hasReleasedResources, taskName } from "../../facts/services/tasks.ts";
-import { clusterOf } from "../../facts/nodes/nodes.ts";
-import { checkNotBlocked, hasRecordedData, unknownHostsThatMayHaveData } from "../../facts/volumes/blocked-volumes.ts";
+import { earlierDataNodesOf, keptDataOf } from "../../facts/volumes/removed-volumes.ts";
+import { hasSentFiles } from "../../facts/volumes/sent-files.ts";
 import { isOnlyReplicaLeft, oldDataNodesOf, volumeReplicaOf } from "../../facts/volumes/volume-replicas.ts";
 import { transferInProgressError, transferOf } from "../../facts/volumes/volume-transfers.ts";
-import { deepEqual } from "../../base/canonical.ts";
-import { DavitError } from "../../base/errors.ts";
-import type { NodeId } from "../../base/ids.ts";
-import type { Node, Service, Task, Volume } from "../../model/records.ts";
-import { isNodeLocalVolume } from "../../model/services/service-spec.ts";
-import { type State, volumeByName } from "../../model/world.ts";
-import { stepToChanges } from "../../plan/tasks/step.ts";
-import { type Command, type CommandOutcome, eventOf, outcomeOf, unchanged } from "../base/command.ts";
 import {
   isMountedOnlyGlobally,
   isSharedWithGlobalService,
   servicesMounting,
   servicesWithOldTasksUsing,
 } from "../../facts/volumes/volume-users.ts";
-import { ChangeSet } from "../base/change-set.ts";
-import { clearBackupRefusal, releaseBackupRepositories } from "../../backups/ownership.ts";
-import { endRestore } from "./end-restores.ts";
-import { recordRemovedVolumesWithData } from "./kept-volumes.ts";
-import { resolveDataVolume } from "./per-replica-volumes.ts";
-import { findByNameOrId } from "../base/resolve.ts";
-import { describeDeletion, planDataDeletion, planDeletionOn } from "./volume-deletions.ts";
+import type { Node, Service, Task, Volume } from "../../model/records.ts";
+import { isNodeLocalVolume } from "../../model/services/service-spec.ts";
+import { type State, volumeByName } from "../../model/world.ts";
+import { stepToChanges } from "../../plan/tasks/step.ts";
+import { putPin } from "../../volumes/copy-list.ts";
 import { discard } from "../../volumes/discard.ts";
 import { makeCurrent } from "../../volumes/make-current.ts";
 import { observe } from "../../volumes/observe.ts";
-import { putPin } from "../../volumes/copy-list.ts";
-import { earlierDataNodesOf, keptDataOf } from "../../facts/volumes/removed-volumes.ts";
+import { ChangeSet } from "../base/change-set.ts";
+import { type Command, type CommandOutcome, eventOf, outcomeOf, unchanged } from "../base/command.ts";
+import { findByNameOrId } from "../base/resolve.ts";
 import { cancelDeletionOn } from "./delayed-deletions.ts";
-import { hasSentFiles } from "../../facts/volumes/sent-files.ts";
+import { endRestore } from "./end-restores.ts";
+import { recordRemovedVolumesWithData } from "./kept-volumes.ts";
+import { resolveDataVolume } from "./per-replica-volumes.ts";
+import { describeDeletion, planDataDeletion, planDeletionOn } from "./volume-deletions.ts";
 
 /**
  * Removes a volume. Throws `in_use` while a service mounts it or a task still uses it. With `withData`, also deletes

@@ -1,5 +1,8 @@
 // Tells at a deployment which services will wait for their hosts, because they write to folders there. Pure.
 
+import { deepEqual } from "../../base/canonical.ts";
+import { mainSiteNodes } from "../../facts/nodes/sites.ts";
+import { isGlobalService } from "../../facts/volumes/copies.ts";
 import {
   currentSpecOf,
   hostFoldersOf,
@@ -7,9 +10,6 @@ import {
   namesOneNode,
   unpinnedLine,
 } from "../../facts/volumes/host-folders.ts";
-import { mainSiteNodes } from "../../facts/nodes/sites.ts";
-import { isGlobalService } from "../../facts/volumes/copies.ts";
-import { deepEqual } from "../../base/canonical.ts";
 import type { Service } from "../../model/records.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";

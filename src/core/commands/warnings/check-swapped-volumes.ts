@@ -1,8 +1,8 @@
 // Warns if a deployment replaces or removes the volume that a service mounts at a path, because the service then starts
 // without its data. Pure.
 
-import { hiddenPathWarnings, unmountedPathWarning } from "../../facts/volumes/changed-volumes.ts";
 import { specOf } from "../../facts/services/current-version.ts";
+import { hiddenPathWarnings, unmountedPathWarning } from "../../facts/volumes/changed-volumes.ts";
 import type { StackSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 

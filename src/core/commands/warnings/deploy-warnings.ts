@@ -1,31 +1,31 @@
 // Collects the warnings for a deployment that is valid but may surprise the user. Pure.
 
-import { keptReplicaDataWarnings } from "../volumes/kept-volumes.ts";
 import { intendedConsistencyOf } from "../../backups/consistency.ts";
-import { localDataOf } from "../../facts/volumes/task-data.ts";
-import { deepEqual } from "../../base/canonical.ts";
 import { backupSettingsErrors } from "../../backups/settings-errors.ts";
-import { declaredVolumeName, nonTemplateVolumes } from "../../facts/volumes/per-replica-volumes.ts";
+import { deepEqual } from "../../base/canonical.ts";
+import { nodeNamesWithout } from "../../facts/nodes/nodes.ts";
 import { isDesiredOrNotTerminated, serviceNameOf, taskLeaseMs, templateOf } from "../../facts/services/tasks.ts";
 import { nodesWith, tiedNodesOf } from "../../facts/volumes/copies.ts";
-import { nodeNamesWithout } from "../../facts/nodes/nodes.ts";
+import { declaredVolumeName, nonTemplateVolumes } from "../../facts/volumes/per-replica-volumes.ts";
+import { expiresWithPreview } from "../../facts/volumes/preview-volumes.ts";
+import { isConfiguration } from "../../facts/volumes/sent-files.ts";
+import { localDataOf } from "../../facts/volumes/task-data.ts";
+import { isMountedOnlyGlobally, mountsVolume } from "../../facts/volumes/volume-users.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 import { redirectsOrCompresses } from "../../model/network/ingress.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
 import { matchesStack } from "../../model/services/stack-name.ts";
 import type { State } from "../../model/world.ts";
+import { isActiveToken } from "../access/tokens.ts";
+import type { CommandContext } from "../base/command.ts";
+import { portAddressWarnings } from "../network/published-ports.ts";
+import { keptReplicaDataWarnings } from "../volumes/kept-volumes.ts";
+import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { nameWarnings } from "./name-warnings.ts";
 import { placementWarnings } from "./placement-warnings.ts";
-import { traefikWarnings } from "./traefik-warnings.ts";
-import { portAddressWarnings } from "../network/published-ports.ts";
-import type { CommandContext } from "../base/command.ts";
-import { isActiveToken } from "../access/tokens.ts";
-import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "./shared-volumes.ts";
-import { isMountedOnlyGlobally, mountsVolume } from "../../facts/volumes/volume-users.ts";
-import { expiresWithPreview } from "../../facts/volumes/preview-volumes.ts";
-import { stateAfter } from "../../model/draft-state.ts";
-import { isConfiguration } from "../../facts/volumes/sent-files.ts";
+import { traefikWarnings } from "./traefik-warnings.ts";
 
 /**
  * `state` is the state before the deployment. A volume with `originalName` holds the old data that an import or a

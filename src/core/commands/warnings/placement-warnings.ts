@@ -2,9 +2,6 @@
 // added later, so the deployment continues. Pure.
 
 import { closestMatch, didYouMean } from "../../base/closest-match.ts";
-import type { Node } from "../../model/records.ts";
-import type { Constraint, ServiceSpec } from "../../model/services/service-spec.ts";
-import type { State } from "../../model/world.ts";
 import {
   attributeOf,
   meetsConstraint,
@@ -13,6 +10,9 @@ import {
   supportsAnyPlatform,
 } from "../../facts/nodes/constraint.ts";
 import { findUnmetConstraint, NOT_ON_EDGE_NODES } from "../../facts/nodes/node-constraints.ts";
+import type { Node } from "../../model/records.ts";
+import type { Constraint, ServiceSpec } from "../../model/services/service-spec.ts";
+import type { State } from "../../model/world.ts";
 import { genericCapacityOf } from "../../place/node-usage.ts";
 
 /** Returns the warnings for all services, or none while the cluster has no nodes. */

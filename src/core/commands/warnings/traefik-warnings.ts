@@ -1,8 +1,8 @@
 // Warns about Traefik's labels that no Traefik reads, and shows the routes that do the same. Pure.
 
+import { ingressLineOf } from "../../facts/network/traefik-routes.ts";
 import { membersOf } from "../../facts/stacks/companions.ts";
 import { mayAffectEachOther } from "../../facts/volumes/host-folders.ts";
-import { ingressLineOf } from "../../facts/network/traefik-routes.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 

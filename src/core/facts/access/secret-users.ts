@@ -1,9 +1,9 @@
 // Finds the services and volume backups that use a secret, and the stack that owns it. Pure.
 
-import { specOf } from "../services/current-version.ts";
-import type { Service, Volume } from "../../model/records.ts";
 import { type Secret, secretUses } from "../../model/access/secret.ts";
+import type { Service, Volume } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
+import { specOf } from "../services/current-version.ts";
 import { versionsOf } from "../services/versions.ts";
 
 /** Returns the services whose current version uses the secret. */

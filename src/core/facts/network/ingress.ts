@@ -1,8 +1,8 @@
 // Lists the ingress routes of the whole cluster. Pure.
 
-import { dashboardOf, dashboardRoute } from "../access/dashboard.ts";
 import type { IngressSpec } from "../../model/network/ingress.ts";
 import { type State, versionKey } from "../../model/world.ts";
+import { dashboardOf, dashboardRoute } from "../access/dashboard.ts";
 
 /**
  * Returns the routes of all services and of the dashboard. `owner` is the service's name or "the dashboard", for use in

@@ -4,11 +4,11 @@
 import { ingressChoiceOf } from "../../model/nodes/ingress-label.ts";
 import type { Node, Service } from "../../model/records.ts";
 import type { World } from "../../model/world.ts";
-import { currentVersion } from "../services/current-version.ts";
 import { nodesWithOutdatedRoutes } from "../nodes/nodes.ts";
+import { currentVersion } from "../services/current-version.ts";
 import { progressDeadlineMs } from "../services/rollouts.ts";
-import { isHealthy } from "../services/tasks.ts";
 import { closedPortReason } from "../services/served-ports.ts";
+import { isHealthy } from "../services/tasks.ts";
 
 /**
  * A `slow` node works and will apply the routes, and an `impaired` one may never do so. A `refusing` node cannot serve

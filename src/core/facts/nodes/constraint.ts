@@ -4,13 +4,13 @@
 // the value's length. Pure.
 
 import { NODE_ROLES } from "#contract/base/constants.ts";
-import { MAIN_SITE, siteOf } from "./sites.ts";
-import { ownValue } from "../../base/own-value.ts";
-import { assertNever } from "../../base/invariant.ts";
 import { closestMatch } from "../../base/closest-match.ts";
+import { assertNever } from "../../base/invariant.ts";
+import { isNetwork, overlaps } from "../../base/ip-address.ts";
+import { ownValue } from "../../base/own-value.ts";
 import type { Node, NodeStatus } from "../../model/records.ts";
 import { type Constraint, CONSTRAINT_OPERATORS, type ConstraintOperator } from "../../model/services/service-spec.ts";
-import { isNetwork, overlaps } from "../../base/ip-address.ts";
+import { MAIN_SITE, siteOf } from "./sites.ts";
 
 type Predicate = (value: string | undefined) => boolean;
 

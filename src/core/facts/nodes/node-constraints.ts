@@ -1,11 +1,11 @@
 // Decides whether a service's constraints allow a node. An edge node may be stolen or cut off, so it runs only services
 // that ask for it: every other service has the implicit constraint `node.edge == false`. Pure.
 
-import { isEdgeNode } from "./sites.ts";
 import type { Node, NodeStatus } from "../../model/records.ts";
 import type { Constraint, TaskTemplate } from "../../model/services/service-spec.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { asksForEdgeNode, meetsConstraint } from "./constraint.ts";
+import { isEdgeNode } from "./sites.ts";
 
 type Placement = Pick<TaskTemplate["placement"], "constraints" | "with">;
 

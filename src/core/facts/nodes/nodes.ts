@@ -2,10 +2,10 @@
 // or reuses an address only after the nodes have applied the new routes. Pure.
 
 import { deepEqual } from "../../base/canonical.ts";
-import { type Feature, nodeSupports } from "../../model/features.ts";
-import { isIpv6 } from "../../base/ip-address.ts";
 import { asId, type NodeId } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
+import { isIpv6 } from "../../base/ip-address.ts";
+import { type Feature, nodeSupports } from "../../model/features.ts";
 import type { NodeCondition } from "../../model/nodes/node-conditions.ts";
 import type { Change, Cluster, Node, Task } from "../../model/records.ts";
 import { findCluster, type State, type World } from "../../model/world.ts";

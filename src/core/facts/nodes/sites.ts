@@ -2,8 +2,8 @@
 // Ordinary nodes form the main site. An edge node is behind NAT and connects to the gateways, which are ordinary nodes
 // with a public address. Pure.
 
-import { EDGE_LEASE_MS, LEASE_MS } from "../../model/nodes/lease.ts";
 import { withoutBrackets } from "../../base/ip-address.ts";
+import { EDGE_LEASE_MS, LEASE_MS } from "../../model/nodes/lease.ts";
 import { DEFAULT_MESH_PORT, type EdgeSettings, type Node } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { clusterOf } from "./nodes.ts";

@@ -4,13 +4,13 @@
 // Pure.
 
 import type { Service, ServiceVersion, Task } from "../../model/records.ts";
-import type { Rollout } from "../../model/services/rollout.ts";
 import { desiredReplicas, isRunSkipped } from "../../model/scale.ts";
+import type { Rollout } from "../../model/services/rollout.ts";
 import { type Dependency, isJobMode } from "../../model/services/service-spec.ts";
 import { versionKey, type World } from "../../model/world.ts";
+import { isOfflineEdgeNode } from "../nodes/nodes.ts";
 import { findFailedAttempt, slotsOf, upToDateTasks, wasCancelledFor } from "./completion.ts";
 import { deploymentKey, runsOf } from "./jobs.ts";
-import { isOfflineEdgeNode } from "../nodes/nodes.ts";
 import { isPaused } from "./rollouts.ts";
 import { hasFailed, isTaskUpToDate, isCompleted, isHealthy, isOnLostNode, isOverdue } from "./tasks.ts";
 

@@ -1,7 +1,7 @@
 // Looks up the stored runs of a job, and identifies the deployment that a run belongs to. Pure.
 
-import type { JobRun } from "../../model/services/job.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
+import type { JobRun } from "../../model/services/job.ts";
 import type { World } from "../../model/world.ts";
 
 /** Returns the stored runs of a job, oldest first. */

@@ -1,8 +1,8 @@
 // Keeps a stored image that was rolled back out of later deployments, until it is built or pushed again. A rollback does
 // not move the image's name, because other services may run that image well. Pure.
 
-import { normalizeImageName, referenceHasName, shortReference } from "../../model/services/image.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
+import { normalizeImageName, referenceHasName, shortReference } from "../../model/services/image.ts";
 import type { ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { servicesAwaiting, wasCancelledFor } from "./completion.ts";

@@ -10,8 +10,8 @@ import { DEFAULT_TASK_LEASE_MS } from "../../model/nodes/lease.ts";
 import type { Service, ServiceVersion, Task, TaskState, TaskStatus } from "../../model/records.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
 import { type State, versionKey, type World } from "../../model/world.ts";
-import { legacyTaskFailureCause } from "./legacy-texts.ts";
 import { engineDownCondition, isLost } from "../nodes/nodes.ts";
+import { legacyTaskFailureCause } from "./legacy-texts.ts";
 
 /** Returns the task template of the task's service version. */
 export function templateOf(state: State, task: Task): TaskTemplate | undefined {

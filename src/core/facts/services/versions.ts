@@ -1,9 +1,9 @@
 // Looks up the stored versions of a service, and the one to which a rollback leads.
 
-import { currentVersion } from "./current-version.ts";
-import { isGoodVersion, wasReplacedAfterFailure } from "./rollouts.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { type State, versionKey } from "../../model/world.ts";
+import { currentVersion } from "./current-version.ts";
+import { isGoodVersion, wasReplacedAfterFailure } from "./rollouts.ts";
 
 /** Returns the stored versions of a service, oldest first. */
 export function versionsOf(state: State, serviceId: string): readonly ServiceVersion[] {

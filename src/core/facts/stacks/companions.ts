@@ -4,6 +4,9 @@
 import type { Service } from "../../model/records.ts";
 import { isJobMode, isNodeLocalVolume, type ServiceSpec } from "../../model/services/service-spec.ts";
 import type { State, World } from "../../model/world.ts";
+import { usesHostGateway } from "../network/host-gateway.ts";
+import { isOnLostNode } from "../services/tasks.ts";
+import { isGlobalService } from "../volumes/copies.ts";
 import {
   currentSpecOf,
   type HostFolder,
@@ -14,10 +17,7 @@ import {
   pinnedBindMounts,
   slotsOf,
 } from "../volumes/host-folders.ts";
-import { usesHostGateway } from "../network/host-gateway.ts";
 import { volumeNames } from "../volumes/per-replica-volumes.ts";
-import { isOnLostNode } from "../services/tasks.ts";
-import { isGlobalService } from "../volumes/copies.ts";
 
 export type Member = { readonly service: Service; readonly spec: ServiceSpec };
 

@@ -1,11 +1,11 @@
 // Finds what an earlier version of a service needs and has been removed since. No rollback returns to such a
 // version. Pure.
 
-import type { ServiceVersion } from "../../model/records.ts";
 import { secretUses } from "../../model/access/secret.ts";
+import type { ServiceVersion } from "../../model/records.ts";
+import { shortReference } from "../../model/services/image.ts";
 import type { State } from "../../model/world.ts";
 import { removedVolumeOf } from "../volumes/removed-volumes.ts";
-import { shortReference } from "../../model/services/image.ts";
 
 export type RemovedNeed = { readonly kind: "volume" | "secret" | "image"; readonly name: string };
 

@@ -1,9 +1,9 @@
 // Reduces a stack's specification to some of its services and the resources that they use, for `davit deploy SERVICE`.
 // Pure.
 
-import { usedConfigIds } from "../services/used-configs.ts";
 import { secretUses } from "../../model/access/secret.ts";
 import type { StackSpec } from "../../model/services/service-spec.ts";
+import { usedConfigIds } from "../services/used-configs.ts";
 
 export function selectServices(stack: StackSpec, fullServiceNames: readonly string[]): StackSpec {
   const services = stack.services.filter(({ name }) => fullServiceNames.includes(name));

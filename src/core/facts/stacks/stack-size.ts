@@ -2,21 +2,21 @@
 // what runs at the moment, so it stays the same when a service stops or scales to zero, or a node is lost. Only
 // the network rules also depend on the containers of `davit run`. Pure.
 
-import { namedConfigsOf } from "../../model/services/named-config.ts";
-import { blobsOf, totalBytes } from "../../model/services/image.ts";
+import { jsonBytes } from "../../base/sizes.ts";
 import type { LimitName } from "../../model/access/limits.ts";
+import { secretValueIdsOf } from "../../model/access/secret.ts";
 import type { IngressSpec } from "../../model/network/ingress.ts";
 import type { ServiceVersion, Volume } from "../../model/records.ts";
-import { secretValueIdsOf } from "../../model/access/secret.ts";
+import { blobsOf, totalBytes } from "../../model/services/image.ts";
+import { namedConfigsOf } from "../../model/services/named-config.ts";
+import { withoutOneOffSuffix } from "../../model/services/one-off-name.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import { matchesStack } from "../../model/services/stack-name.ts";
+import { sentPartsOf } from "../../model/volumes/sent-files.ts";
 import { type State, versionKey } from "../../model/world.ts";
-import { jsonBytes } from "../../base/sizes.ts";
 import { countNetworkRules, type RuleSource } from "../network/network-rules.ts";
 import { mainServiceOf } from "../services/sidecars.ts";
-import { withoutOneOffSuffix } from "../../model/services/one-off-name.ts";
 import { usedConfigIds } from "../services/used-configs.ts";
-import { sentPartsOf } from "../../model/volumes/sent-files.ts";
 
 /** The kinds of records that count. */
 type MeasuredKind =

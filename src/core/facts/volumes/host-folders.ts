@@ -5,13 +5,13 @@ import type { Node, NodeStatus, Service } from "../../model/records.ts";
 import type { Constraint, ServiceSpec, TaskTemplate } from "../../model/services/service-spec.ts";
 import type { FolderPin } from "../../model/volumes/volume-pin.ts";
 import { type State, versionKey } from "../../model/world.ts";
+import { confinedPatternsOf } from "../access/confined-stacks.ts";
 import { isPattern, predicateOf } from "../nodes/constraint.ts";
 import { findUnmetConstraint } from "../nodes/node-constraints.ts";
-import { confinedPatternsOf } from "../access/confined-stacks.ts";
-import { volumeNames } from "./per-replica-volumes.ts";
 import { type Sidecar, sidecarsByMainId } from "../services/sidecars.ts";
 import { dataNodesOf, isGlobalService } from "./copies.ts";
 import { findImageVolumePin, imageVolumePinsOf, tyingImagePaths } from "./image-volumes.ts";
+import { volumeNames } from "./per-replica-volumes.ts";
 
 /** The paths that hold no data of a service. Below some of them there may be data, as in /etc/letsencrypt. */
 const SYSTEM_PATHS = [

@@ -3,12 +3,12 @@
 // even the cluster. A replica that already ran under another name keeps that one (`Cluster.keptHostnames`). Pure.
 
 import type { LastingHostname } from "../../model/assignments.ts";
-import { isProgram } from "../../model/services/program.ts";
 import type { KeptHostname, Task } from "../../model/records.ts";
+import { isProgram } from "../../model/services/program.ts";
 import { type ContainerSpec, isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 import { findCluster, type State } from "../../model/world.ts";
-import { passesOnImageVolumes } from "./image-volumes.ts";
 import type { Sidecar } from "../services/sidecars.ts";
+import { passesOnImageVolumes } from "./image-volumes.ts";
 import { localDataOf } from "./task-data.ts";
 
 const MAX_HOSTNAME_CHARS = 63;

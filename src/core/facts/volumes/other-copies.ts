@@ -4,8 +4,8 @@
 import type { OtherCopies } from "../../model/assignments.ts";
 import type { Task, Volume } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
-import { volumeReplicaOf } from "./volume-replicas.ts";
 import { nodesWith, pinOf } from "./copies.ts";
+import { volumeReplicaOf } from "./volume-replicas.ts";
 
 export function otherCopiesOf(state: State, volume: Volume, { nodeId, boundNodeId }: Task): OtherCopies {
   // A global service has separate data on each node.

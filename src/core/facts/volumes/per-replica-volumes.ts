@@ -2,8 +2,8 @@
 // volume, `shop_data`, has no data and is only their template. Each per-replica volume belongs to a slot (a replica
 // number), so every task of that slot gets the same data. Pure.
 
-import type { VolumeMount } from "../../model/services/mounts.ts";
 import type { Volume } from "../../model/records.ts";
+import type { VolumeMount } from "../../model/services/mounts.ts";
 import type { TaskTemplate, VolumeSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 

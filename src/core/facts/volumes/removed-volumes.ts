@@ -4,8 +4,8 @@
 import type { NodeId } from "../../base/ids.ts";
 import type { ServiceVersion, Volume } from "../../model/records.ts";
 import type { VolumeSpec } from "../../model/services/service-spec.ts";
-import { findCluster, type State, volumeByName } from "../../model/world.ts";
 import type { RemovedVolumeWithData } from "../../model/volumes/volume-pin.ts";
+import { findCluster, type State, volumeByName } from "../../model/world.ts";
 import { holdersOf, nodesWith, pinOf } from "./copies.ts";
 
 /** Returns the name of a volume that the version mounts, and that has been removed. */

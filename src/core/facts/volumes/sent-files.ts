@@ -3,8 +3,8 @@
 // the files too. They are configuration until a task writes to the volume, and data from then on. Pure.
 
 import type { Task, Volume } from "../../model/records.ts";
-import { type SentFiles, type VolumeEdit, allSentFilesOf, type KnownFiles } from "../../model/volumes/sent-files.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
+import { type SentFiles, type VolumeEdit, allSentFilesOf, type KnownFiles } from "../../model/volumes/sent-files.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { copiesWith, pinOf } from "./copies.ts";
 import { isWithin, plainPath } from "./host-folders.ts";

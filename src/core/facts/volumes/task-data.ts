@@ -1,7 +1,14 @@
 // Answers what data a task has, and on which node. A named volume, a `./folder` and a `./file` are volumes, which davit
 // can copy. An image's VOLUME and a host's folder stay on their node. Pure.
 
+import type { NodeId } from "../../base/ids.ts";
+import type { Service } from "../../model/records.ts";
 import type { ContainerSpec, ServiceSpec } from "../../model/services/service-spec.ts";
+import type { FolderPin } from "../../model/volumes/volume-pin.ts";
+import { type State, volumeByName } from "../../model/world.ts";
+import { servicesAwaiting } from "../services/completion.ts";
+import { specOf } from "../services/current-version.ts";
+import { dataNodesOf, isGlobalService, nodesWith, pinOf } from "./copies.ts";
 import {
   isSystemPath,
   folderPinsOf,
@@ -11,16 +18,9 @@ import {
   plainPath,
   slotsOf,
 } from "./host-folders.ts";
-import type { NodeId } from "../../base/ids.ts";
-import type { Service } from "../../model/records.ts";
-import type { FolderPin } from "../../model/volumes/volume-pin.ts";
-import { type State, volumeByName } from "../../model/world.ts";
-import { dataNodesOf, isGlobalService, nodesWith, pinOf } from "./copies.ts";
-import { specOf } from "../services/current-version.ts";
 import { imageVolumePinsOf, passesOnImageVolumes, tyingImagePaths } from "./image-volumes.ts";
 import { mountedVolumeName } from "./per-replica-volumes.ts";
 import { isConfiguration } from "./sent-files.ts";
-import { servicesAwaiting } from "../services/completion.ts";
 
 export type LocalData = {
   readonly kind: "volume" | "imageVolume" | "hostFolder";

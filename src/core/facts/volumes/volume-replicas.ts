@@ -3,12 +3,12 @@
 
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId, VolumeId } from "../../base/ids.ts";
+import { withSetFields } from "../../base/set-fields.ts";
 import type { Node, Volume } from "../../model/records.ts";
 import type { InactiveCopy } from "../../model/volumes/volume-pin.ts";
 import type { VolumeReplica } from "../../model/volumes/volume-replica.ts";
 import type { State } from "../../model/world.ts";
 import { copiesWith, copyOn, isWithoutCurrentCopy, nodesWith, pinOf } from "./copies.ts";
-import { withSetFields } from "../../base/set-fields.ts";
 
 /** Why davit does not choose a node with stale data for a move or a replica. */
 export const OLD_COPY_REASON = "it has old data, which davit volume prune VOLUME deletes";

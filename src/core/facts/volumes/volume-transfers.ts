@@ -1,10 +1,10 @@
 // Derives facts about transfers of volume data to a node: which volumes are locked, still in use, or cannot be copied.
 // Pure.
 
-import { isJobMode, isNodeLocalVolume, type VolumeSpec } from "../../model/services/service-spec.ts";
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId, VolumeId } from "../../base/ids.ts";
 import type { Node, Task, Volume } from "../../model/records.ts";
+import { isJobMode, isNodeLocalVolume, type VolumeSpec } from "../../model/services/service-spec.ts";
 import type { VolumeTransfer } from "../../model/volumes/volume-transfer.ts";
 import type { State } from "../../model/world.ts";
 import { hasReleasedResources } from "../services/tasks.ts";

@@ -1,12 +1,12 @@
 // Finds the services that mount a volume. Pure.
 
+import type { Node, Service, Task, Volume } from "../../model/records.ts";
+import type { State } from "../../model/world.ts";
+import { asksForNode } from "../nodes/node-constraints.ts";
 import { specOf } from "../services/current-version.ts";
 import { holdersOf, isGlobalService, isMountedByTyingService, pinOf } from "./copies.ts";
-import { volumeReplicaOf } from "./volume-replicas.ts";
-import type { Node, Service, Task, Volume } from "../../model/records.ts";
-import { asksForNode } from "../nodes/node-constraints.ts";
 import { canMountTogether, perReplicaVolumesOf, templateMounts } from "./per-replica-volumes.ts";
-import type { State } from "../../model/world.ts";
+import { volumeReplicaOf } from "./volume-replicas.ts";
 
 /**
  * True if the service's current version mounts the volume. A per-replica volume is normally mounted by the name of its

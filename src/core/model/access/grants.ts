@@ -2,10 +2,10 @@
 // thing, such as a host name or a folder on the nodes. A grant is written as KIND or KIND=VALUE, both in commands and
 // in the store. Pure.
 
-import { parseRepository } from "../volumes/backup-repository.ts";
 import { closestMatch } from "../../base/closest-match.ts";
 import { DavitError } from "../../base/errors.ts";
 import { quoteWord } from "../../base/shell-word.ts";
+import { parseRepository } from "../volumes/backup-repository.ts";
 
 /** The grants of all stacks that match a pattern. */
 export type StackGrants = { readonly stack: string; readonly grants: readonly string[] };

@@ -1,8 +1,8 @@
 // Validates and inspects ingress routes, which map a host and path to a port of a service's containers. Routes are not
 // part of the task template, so a changed route replaces no task. Absent options have their default value. Pure.
 
-import { isAddressOrNetwork, overlaps } from "../../base/ip-address.ts";
 import type { IngressOptions, IngressSpec } from "#contract/services/ingress-spec.ts";
+import { isAddressOrNetwork, overlaps } from "../../base/ip-address.ts";
 
 export type { IngressOptions, IngressSpec, IngressTls } from "#contract/services/ingress-spec.ts";
 

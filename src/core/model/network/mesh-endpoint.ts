@@ -1,8 +1,8 @@
 // Parses the address at which other nodes reach a node for the mesh (the network between nodes), such as "203.0.113.7"
 // or "n2.example.com:51821". Pure.
 
-import { isIpv4, isIpv6, withBrackets, withoutBrackets } from "../../base/ip-address.ts";
 import { DavitError } from "../../base/errors.ts";
+import { isIpv4, isIpv6, withBrackets, withoutBrackets } from "../../base/ip-address.ts";
 
 export type MeshEndpoint = { readonly host: string; readonly port?: number };
 

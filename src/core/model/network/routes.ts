@@ -3,11 +3,11 @@
 // Routes are versioned in the same way as a node's task assignments: by epoch (one run of the coordinator process) and
 // generation (a version number). Pure.
 
-import type { DocumentVersion } from "../nodes/document-version.ts";
 import type { NodeId, ServiceId, TaskId } from "../../base/ids.ts";
-import type { PublishedPort } from "./published-port.ts";
-import type { IngressSpec, TrustedProxies } from "./ingress.ts";
+import type { DocumentVersion } from "../nodes/document-version.ts";
 import type { PortProtocol, ServiceLink } from "../services/service-spec.ts";
+import type { IngressSpec, TrustedProxies } from "./ingress.ts";
+import type { PublishedPort } from "./published-port.ts";
 
 /** Configures the mesh, over which nodes reach each other's containers. One section, with the key "mesh". */
 export type MeshRoutes = {

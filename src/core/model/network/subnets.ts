@@ -1,7 +1,7 @@
 // Divides the cluster's IPv4 address pool into a /24 subnet for each node and a range for service addresses. Pure.
 
-import { type Cidr, parseCidr, renderAddress, renderCidr } from "../../base/ip-address.ts";
 import { DavitError } from "../../base/errors.ts";
+import { type Cidr, parseCidr, renderAddress, renderCidr } from "../../base/ip-address.ts";
 
 /**
  * Prefix length of a node's subnet. Its 254 addresses are more than the containers that one host is expected to run.

@@ -2,9 +2,9 @@
 // conditions. The exception is `mesh` (the network between nodes), which the coordinator derives from the reports of
 // all agents. Each condition has a reason, a remedy, a metric, and events for its start and end. Pure.
 
-import { describeIngressChoices } from "./ingress-label.ts";
 import { NODE_CONDITIONS } from "#contract/base/constants.ts";
 import type { WallMs } from "../../base/ids.ts";
+import { describeIngressChoices } from "./ingress-label.ts";
 
 const LOWEST_PRIORITY_EFFECT = "the node is the last choice for new tasks";
 

@@ -1,7 +1,7 @@
 // Re-exports the types of update and rollback policies from the contract, and adds their defaults. Pure.
 
-import type { UpdatePolicy } from "#contract/services/update-policy.ts";
 import type { ServiceSpec } from "#contract/services/service-spec.ts";
+import type { UpdatePolicy } from "#contract/services/update-policy.ts";
 
 export type * from "#contract/services/update-policy.ts";
 

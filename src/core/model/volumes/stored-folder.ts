@@ -5,6 +5,9 @@
 
 import { canonicalJson } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
+import { type ImageBlob, type ImageContent, manifestOf, referenceOf } from "../services/image.ts";
+import type { Mount } from "../services/mounts.ts";
+import type { VolumeSpec } from "../services/service-spec.ts";
 import {
   decodeEntries,
   type DirectoryOrLink,
@@ -12,9 +15,6 @@ import {
   isIntegerUpTo,
   type Permissions,
 } from "./folder-contents.ts";
-import { type ImageBlob, type ImageContent, manifestOf, referenceOf } from "../services/image.ts";
-import type { Mount } from "../services/mounts.ts";
-import type { VolumeSpec } from "../services/service-spec.ts";
 import { allSentFilesOf, type WithSentFiles } from "./sent-files.ts";
 
 const OS = "davit";

@@ -1,9 +1,9 @@
 // Defines a volume's pin: the list of its copies, each with a node and a role. Only volumes on a node's local disk have
 // a pin. Data only.
 
-import type { Lineage } from "./data-history.ts";
 import type { NodeId, VolumeId } from "../../base/ids.ts";
 import type { ImageVolumes } from "../services/mounts.ts";
+import type { Lineage } from "./data-history.ts";
 import type { CopyContent } from "./sent-files.ts";
 
 /** Data that the volume's tasks use. A volume has one, unless a global service mounts it: then each node has its own. */

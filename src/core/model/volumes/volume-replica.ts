@@ -1,8 +1,8 @@
 // Defines the record of a volume replica and the default interval between its syncs. A volume replica is a standby copy
 // of one or more volumes on a second node. Data only.
 
-import type { DataHistory } from "./data-history.ts";
 import type { NodeId, VolumeId, WallMs } from "../../base/ids.ts";
+import type { DataHistory } from "./data-history.ts";
 
 export const DEFAULT_REPLICA_SYNC_INTERVAL_MS = 300_000;
 

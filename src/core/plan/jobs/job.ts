@@ -3,8 +3,8 @@
 
 import { invariant } from "../../base/invariant.ts";
 import type { JobSpec, JobState, NextRunTime } from "../../model/services/job.ts";
-import { pruneTask, pruneOrphans } from "../tasks/prune.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
+import { pruneTask, pruneOrphans } from "../tasks/prune.ts";
 import type { ServiceSnapshot } from "../view/service-snapshot.ts";
 import { finishRun, stopRunTasks, type JobContext, planRun } from "./run.ts";
 import { planNextRun } from "./starts.ts";

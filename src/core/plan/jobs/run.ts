@@ -1,8 +1,9 @@
 // Plans the tasks of one job run, and decides when the run has succeeded or failed. A task that has exhausted its
 // attempts fails the run. A task on a lost node is replaced. Pure.
 
-import { isRejected } from "../../facts/services/rollouts.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { isRejected } from "../../facts/services/rollouts.ts";
+import type { ServiceVersion } from "../../model/records.ts";
 import {
   type JobRun,
   type JobSpec,
@@ -11,12 +12,11 @@ import {
   runKey,
   type RunState,
 } from "../../model/services/job.ts";
-import type { ServiceVersion } from "../../model/records.ts";
-import type { ClusterView } from "../view/cluster-view.ts";
-import { pruneHistory } from "../tasks/prune.ts";
 import { nodesSharingOutage, reasonToStayOnEdgeNode } from "../tasks/lost-edge-tasks.ts";
 import { drainUntilMs, isDrainDeadlinePassed } from "../tasks/moves.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
+import { pruneHistory } from "../tasks/prune.ts";
+import type { ClusterView } from "../view/cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts";
 
 export type JobContext = {

@@ -2,6 +2,7 @@
 // is marked as handled in the same commit that creates the run, so that no run starts twice. Pure.
 
 import { deploymentKey } from "../../facts/services/jobs.ts";
+import { isRunSkipped } from "../../model/scale.ts";
 import {
   type JobRun,
   type JobSchedule,
@@ -10,9 +11,8 @@ import {
   type NextRunTime,
   type RunCause,
 } from "../../model/services/job.ts";
-import { isRunSkipped } from "../../model/scale.ts";
-import { finishRun, type JobContext, createRun, waitsOnlyForLostEdgeNodes } from "./run.ts";
 import { runningMigrationReason } from "../tasks/migrations.ts";
+import { finishRun, type JobContext, createRun, waitsOnlyForLostEdgeNodes } from "./run.ts";
 
 /** Scheduled times are whole seconds. */
 const SCHEDULE_RESOLUTION_MS = 1_000;

@@ -1,9 +1,9 @@
 // Decides what follows a failed update if the Compose file has no `failure_action`. The service returns to the version
 // that worked, unless that could harm data: an older program may not understand what a newer one has written. Pure.
 
-import { localDataOf } from "../../facts/volumes/task-data.ts";
-import { failedAttempts } from "../../facts/services/tasks.ts";
 import { deepEqual } from "../../base/canonical.ts";
+import { failedAttempts } from "../../facts/services/tasks.ts";
+import { localDataOf } from "../../facts/volumes/task-data.ts";
 import type { ServiceVersion } from "../../model/records.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import type { ClusterView } from "../view/cluster-view.ts";

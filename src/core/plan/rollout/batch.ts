@@ -2,19 +2,19 @@
 // the new task does not fit. A replacement is prepared (its container is created but not started) before the old task
 // stops. The plan respects the parallelism and keeps enough tasks healthy. Pure.
 
+import type { NodeId } from "../../base/ids.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import type { UpdatePolicy } from "../../model/services/update-policy.ts";
 import type { Allocation } from "../../place/place.ts";
-import type { ClusterView } from "../view/cluster-view.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
 import { isReadyToStart, mayBePrepared, mayBeRunning } from "../tasks/prepared.ts";
-import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
 import { reasonToWait } from "../tasks/slots.ts";
+import type { ClusterView } from "../view/cluster-view.ts";
+import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
 import { outdatedSlotsOfCurrentSite } from "./by-site.ts";
+import { orderOf } from "./order.ts";
 import { resizableTask, resizeInPlace } from "./resize.ts";
 import type { SlotProgress } from "./task-sets.ts";
-import { orderOf } from "./order.ts";
-import type { NodeId } from "../../base/ids.ts";
 
 /**
  * Starts as many slot updates as the policy allows now, and prepares the tasks of the next batch. If

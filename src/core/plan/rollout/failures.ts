@@ -2,17 +2,17 @@
 // pauses or rolls back. A failed version gets no new tasks, and a rollback is never rolled back. Pauses and the delay
 // between batches do not count towards the progress deadline. Pure.
 
-import { rollbackWarnings } from "../../facts/stacks/rollback-warnings.ts";
+import type { TaskId } from "../../base/ids.ts";
 import { progressDeadlineMs, formatRoundedDuration } from "../../facts/services/rollouts.ts";
 import { closedPortReason } from "../../facts/services/served-ports.ts";
 import { hasFailedSinceResize } from "../../facts/services/tasks.ts";
+import { rollbackWarnings } from "../../facts/stacks/rollback-warnings.ts";
 import { renderGrants } from "../../model/access/grants.ts";
-import type { TaskId } from "../../base/ids.ts";
 import type { PauseCause, Rollout, RolloutState } from "../../model/services/rollout.ts";
 import { type UpdatePolicy, chosenFailureActionOf } from "../../model/services/update-policy.ts";
-import type { ClusterView } from "../view/cluster-view.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
 import { isReadyToStart } from "../tasks/prepared.ts";
+import type { ClusterView } from "../view/cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
 import { defaultFailureResponse, type FailureResponse } from "./after-failure.ts";
 

@@ -2,12 +2,12 @@
 // choice, a server starts first wherever two of its tasks can run side by side. Pure.
 
 import type { UpdateOrderView } from "#contract/services/stacks.ts";
+import type { NodeId } from "../../base/ids.ts";
+import { stopFirstReason } from "../../facts/services/stop-first.ts";
 import { plainPath } from "../../facts/volumes/host-folders.ts";
 import { usesDocker } from "../../facts/volumes/hostnames.ts";
-import { stopFirstReason } from "../../facts/services/stop-first.ts";
 import { localDataOf, placeOf } from "../../facts/volumes/task-data.ts";
 import { supports } from "../../model/features.ts";
-import type { NodeId } from "../../base/ids.ts";
 import { isProgram } from "../../model/services/program.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
 import { chosenOrderOf } from "../../model/services/update-policy.ts";

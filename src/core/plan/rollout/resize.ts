@@ -1,13 +1,13 @@
 // Applies changed resource limits and reservations to the running container where possible. The task keeps its
 // container, address and connections. If the engine rejects the change, the task is replaced. Pure.
 
-import { failedAttempts } from "../../facts/services/tasks.ts";
 import { deepEqual } from "../../base/canonical.ts";
+import { failedAttempts } from "../../facts/services/tasks.ts";
 import type { ResourceAmounts, TaskTemplate } from "../../model/services/service-spec.ts";
 import { describeMissingResources } from "../../place/node-usage.ts";
 import { reasonToMove } from "../tasks/moves.ts";
-import type { ClusterView } from "../view/cluster-view.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
+import type { ClusterView } from "../view/cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
 
 /**

@@ -3,14 +3,15 @@
 
 import { resolvedPolicyOf } from "../../facts/services/rollouts.ts";
 import type { Rollout, RolloutState, UpdateStatus } from "../../model/services/rollout.ts";
+import { ALL_HEALTHY, describeMonitoring } from "../../model/services/routine-progress.ts";
 import { SKIPPED_PORT_WAIT_MS } from "../../model/services/service-spec.ts";
 import type { UpdatePolicy } from "../../model/services/update-policy.ts";
 import { runningMigrationReason } from "../tasks/migrations.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
+import { requiredPortsField } from "../tasks/required-ports.ts";
 import { isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../view/service-snapshot.ts";
 import { planBatch, makeRoomForNewTasks, slotProgress } from "./batch.ts";
 import { offlineNodesWithOldTasks, withOutdatedEdgeNodes } from "./by-site.ts";
-import { applyPauseOrResume, startRollout } from "./start-and-pause.ts";
 import {
   isProgressDeadlineExceeded,
   handleTaskFailures,
@@ -18,10 +19,9 @@ import {
   failOnProgressDeadline,
   recordProgress,
 } from "./failures.ts";
-import { requiredPortsField } from "../tasks/required-ports.ts";
+import { applyPauseOrResume, startRollout } from "./start-and-pause.ts";
 import { isCurrentRollout, type TaskSets, type SlotProgress } from "./task-sets.ts";
 import { planAfterBlueGreenSwitch, planTrial } from "./trial.ts";
-import { ALL_HEALTHY, describeMonitoring } from "../../model/services/routine-progress.ts";
 
 const REACHED_LATE = "the update reached edge nodes after they came back";
 

@@ -8,8 +8,8 @@ import type { Rollout } from "../../model/services/rollout.ts";
 import type { UpdatePolicy } from "../../model/services/update-policy.ts";
 import { MoveBudget, reasonToMove } from "../tasks/moves.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
-import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../view/service-snapshot.ts";
 import { planSlot } from "../tasks/slots.ts";
+import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../view/service-snapshot.ts";
 
 /** The slots of a rollout, grouped by progress. */
 export type SlotProgress = {

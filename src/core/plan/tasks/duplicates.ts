@@ -3,10 +3,10 @@
 
 import { isOverdue } from "../../facts/services/tasks.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
+import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot } from "../view/service-snapshot.ts";
 import { drainUntilMs, isDrainDeadlinePassed, reasonToMove, requestedMove } from "./moves.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 import { isReadyToStart } from "./prepared.ts";
-import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot } from "../view/service-snapshot.ts";
 
 /** A replacement that has been healthy for this long is kept when the original task comes back. */
 const REPLACEMENT_STABLE_MS = 60_000;

@@ -1,6 +1,9 @@
 // Notes on which node each replica writes to folders of its host. The pins follow from the tasks, so they also appear
 // for tasks that an earlier release has placed, or that a restored coordinator has found. Pure.
 
+import { deepEqual } from "../../base/canonical.ts";
+import { clusterOf } from "../../facts/nodes/nodes.ts";
+import { tiesVolumes } from "../../facts/volumes/copies.ts";
 import {
   folderPinsOf,
   isOnNetwork,
@@ -8,9 +11,6 @@ import {
   pinSlotOf,
   writableHostFolders,
 } from "../../facts/volumes/host-folders.ts";
-import { clusterOf } from "../../facts/nodes/nodes.ts";
-import { tiesVolumes } from "../../facts/volumes/copies.ts";
-import { deepEqual } from "../../base/canonical.ts";
 import type { Change, Service } from "../../model/records.ts";
 import type { FolderPin } from "../../model/volumes/volume-pin.ts";
 import type { State } from "../../model/world.ts";

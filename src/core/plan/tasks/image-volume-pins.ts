@@ -1,10 +1,10 @@
 // Notes which Docker volumes each replica has for its image's VOLUME paths, so that they outlast the task. Pure.
 
-import { findImageVolumePin, imageVolumePinsOf } from "../../facts/volumes/image-volumes.ts";
-import { clusterOf } from "../../facts/nodes/nodes.ts";
 import { deepEqual } from "../../base/canonical.ts";
-import { MAX_IMAGE_VOLUMES } from "../../model/services/mounts.ts";
+import { clusterOf } from "../../facts/nodes/nodes.ts";
+import { findImageVolumePin, imageVolumePinsOf } from "../../facts/volumes/image-volumes.ts";
 import type { Change } from "../../model/records.ts";
+import { MAX_IMAGE_VOLUMES } from "../../model/services/mounts.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
 import type { ImageVolumePin } from "../../model/volumes/volume-pin.ts";
 import type { State } from "../../model/world.ts";

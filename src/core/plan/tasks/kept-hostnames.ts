@@ -1,9 +1,9 @@
 // Notes the host names of replicas with data that run under another name than davit would give them, as after an
 // upgrade from 0.4.0. The notes outlive their services, as the data does. Pure.
 
-import { findKeptHostname, hostnameFor, lastingHostnameOf, replicaOf } from "../../facts/volumes/hostnames.ts";
 import { clusterOf } from "../../facts/nodes/nodes.ts";
 import type { Sidecar } from "../../facts/services/sidecars.ts";
+import { findKeptHostname, hostnameFor, lastingHostnameOf, replicaOf } from "../../facts/volumes/hostnames.ts";
 import type { Change, KeptHostname } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import type { ServiceSnapshot } from "../view/service-snapshot.ts";

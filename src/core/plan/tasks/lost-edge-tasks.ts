@@ -1,8 +1,8 @@
 // Decides whether a task on a lost edge node is replaced. Such a node has usually only lost its link, and its containers
 // keep running. So a task stays in its slot unless another node can really take it. Pure.
 
-import { leaseMsOf } from "../../facts/nodes/sites.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { leaseMsOf } from "../../facts/nodes/sites.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts";
 

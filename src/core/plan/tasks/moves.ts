@@ -2,19 +2,19 @@
 // Tracks the moves that users requested, and limits moves to the service's update parallelism. Also lists the tasks
 // that a host waits for before shutting down. Pure.
 
+import type { NodeId, TaskId } from "../../base/ids.ts";
+import { renderConstraint, supportsAnyPlatform } from "../../facts/nodes/constraint.ts";
+import { findUnmetConstraint } from "../../facts/nodes/node-constraints.ts";
 import { isLost } from "../../facts/nodes/nodes.ts";
 import { parallelismOf } from "../../facts/services/rollouts.ts";
 import { hasFailed, awaitsStartOrder, isOnLostNode, hasReleasedResources } from "../../facts/services/tasks.ts";
-import type { NodeId, TaskId } from "../../base/ids.ts";
-import type { Move } from "../../model/services/move.ts";
-import type { Service, Task } from "../../model/records.ts";
-import type { State, World } from "../../model/world.ts";
-import { renderConstraint, supportsAnyPlatform } from "../../facts/nodes/constraint.ts";
-import { findUnmetConstraint } from "../../facts/nodes/node-constraints.ts";
-import type { ClusterView } from "../view/cluster-view.ts";
-import type { PlanBuilder } from "./plan-builder.ts";
-import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../view/service-snapshot.ts";
 import { followsAutomaticMove } from "../../facts/volumes/volume-transfers.ts";
+import type { Service, Task } from "../../model/records.ts";
+import type { Move } from "../../model/services/move.ts";
+import type { State, World } from "../../model/world.ts";
+import type { ClusterView } from "../view/cluster-view.ts";
+import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../view/service-snapshot.ts";
+import type { PlanBuilder } from "./plan-builder.ts";
 
 /** Counts how many more tasks of a service may start to move in this plan. */
 export class MoveBudget {

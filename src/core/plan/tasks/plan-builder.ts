@@ -1,21 +1,21 @@
 // Collects the steps of one plan, with helpers to create a task, place a waiting task and stop a task gracefully. Each
 // helper updates the ClusterView immediately, so that the next decision sees the new allocations.
 
-import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
-import { hasTerminated, awaitsStartOrder } from "../../facts/services/tasks.ts";
 import type { IdSource, NodeId, TaskId } from "../../base/ids.ts";
+import { hasTerminated, awaitsStartOrder } from "../../facts/services/tasks.ts";
+import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
 import type { Service, ServiceVersion, StartCause, StopCause, Task } from "../../model/records.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import type { Allocation, Placement } from "../../place/place.ts";
 import { placementRequest } from "../../place/placement-request.ts";
-import type { ClusterView } from "../view/cluster-view.ts";
-import { maxRestartsField } from "./migrations.ts";
-import { workerField } from "./workers.ts";
-import { requiredPortsField } from "./required-ports.ts";
-import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts";
-import type { Step, GapFields } from "./step.ts";
-import { type Wait, waitFields } from "../view/wait.ts";
 import { makeCurrent, placerOf } from "../../volumes/make-current.ts";
+import type { ClusterView } from "../view/cluster-view.ts";
+import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts";
+import { type Wait, waitFields } from "../view/wait.ts";
+import { maxRestartsField } from "./migrations.ts";
+import { requiredPortsField } from "./required-ports.ts";
+import type { Step, GapFields } from "./step.ts";
+import { workerField } from "./workers.ts";
 
 /**
  * Before a task is stopped, it is removed from the routes. This is the maximum time to wait until all nodes have

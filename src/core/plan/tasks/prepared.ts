@@ -5,14 +5,14 @@
 // as soon as the old one has exited. Pure.
 
 import { isPausedByFailure } from "../../facts/services/rollouts.ts";
+import { needsStopFirst } from "../../facts/services/stop-first.ts";
 import { hasTerminated, awaitsStartOrder } from "../../facts/services/tasks.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
 import type { Allocation } from "../../place/place.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
+import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
 import { reasonToMove } from "./moves.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
-import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
-import { needsStopFirst } from "../../facts/services/stop-first.ts";
 
 /** Whether the task's container has been created and waits to be started. */
 export function isReadyToStart({ record, status }: EvaluatedTask): boolean {

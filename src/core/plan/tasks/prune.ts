@@ -3,17 +3,17 @@
 // only after every node, including disconnected ones, has removed the address from its routes. Otherwise a node that
 // returns with old routes would send connections to the wrong service. Pure.
 
-import { usedConfigIds } from "../../facts/services/used-configs.ts";
-import { namedConfigsOf } from "../../model/services/named-config.ts";
+import type { ServiceId } from "../../base/ids.ts";
 import { oldestAppliedGeneration } from "../../facts/nodes/nodes.ts";
 import { hasReleasedResources } from "../../facts/services/tasks.ts";
-import type { ServiceId } from "../../base/ids.ts";
-import { TASK_HISTORY_LIMIT, type Task } from "../../model/records.ts";
+import { usedConfigIds } from "../../facts/services/used-configs.ts";
 import { secretValueIdsOf } from "../../model/access/secret.ts";
-import type { State, World } from "../../model/world.ts";
-import type { PlanBuilder } from "./plan-builder.ts";
-import type { EvaluatedTask } from "../view/service-snapshot.ts";
+import { TASK_HISTORY_LIMIT, type Task } from "../../model/records.ts";
+import { namedConfigsOf } from "../../model/services/named-config.ts";
 import { sentPartsOf } from "../../model/volumes/sent-files.ts";
+import type { State, World } from "../../model/world.ts";
+import type { EvaluatedTask } from "../view/service-snapshot.ts";
+import type { PlanBuilder } from "./plan-builder.ts";
 
 /**
  * Removes the oldest ended tasks of one slot (replica number) until `historyLimit` remain. Also removes tasks whose

@@ -2,7 +2,8 @@
 // lost nodes, and moves tasks that must leave their node. Rollouts are planned separately, after this work is done.
 // Pure.
 
-import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
+import { backoffMs } from "../../base/backoff.ts";
+import type { NodeId } from "../../base/ids.ts";
 import {
   runsBothVersions,
   isPausedByFailure,
@@ -10,12 +11,15 @@ import {
   phaseOf,
   formatRoundedDuration,
 } from "../../facts/services/rollouts.ts";
+import { needsStopFirst } from "../../facts/services/stop-first.ts";
 import { safeReplacementDelayMs } from "../../facts/services/tasks.ts";
-import { backoffMs } from "../../base/backoff.ts";
-import type { NodeId } from "../../base/ids.ts";
+import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
+import { chosenOrderOf } from "../../model/services/update-policy.ts";
 import { type ClusterView, ENGINE_RESTART_MS } from "../view/cluster-view.ts";
+import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
+import type { Wait } from "../view/wait.ts";
 import { reasonToRetryElsewhere } from "./create-failures.ts";
 import { resolveDuplicates, stopLostDuplicates } from "./duplicates.ts";
 import { nodesSharingOutage, reasonToStayOnEdgeNode } from "./lost-edge-tasks.ts";
@@ -23,10 +27,6 @@ import { awaitsNextDeployment } from "./migrations.ts";
 import { drainUntilMs, isDrainDeadlinePassed, type MoveBudget, reasonToMove, requestedMove } from "./moves.ts";
 import type { NewTask, PlanBuilder } from "./plan-builder.ts";
 import { mayBePrepared, startWhenUnblocked } from "./prepared.ts";
-import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
-import { needsStopFirst } from "../../facts/services/stop-first.ts";
-import type { Wait } from "../view/wait.ts";
-import { chosenOrderOf } from "../../model/services/update-policy.ts";
 
 /** The minimum delay before a failed task is replaced. */
 const REFILL_DELAY_MS = 1_000;

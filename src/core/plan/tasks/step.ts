@@ -1,12 +1,11 @@
 // Defines the steps of a plan as plain data, and converts them to record changes. A step carries its reason, and
 // converting it requires no further decisions. Pure.
 
-import { withSkipIfCompleted } from "../../facts/services/completed-versions.ts";
-import { versionOutcomeChanges } from "../../facts/services/rollouts.ts";
 import type { NodeId, TaskId, VolumeId } from "../../base/ids.ts";
 import { assertNever } from "../../base/invariant.ts";
-import type { JobRun, JobState } from "../../model/services/job.ts";
-import type { Move } from "../../model/services/move.ts";
+import { withSkipIfCompleted } from "../../facts/services/completed-versions.ts";
+import { versionOutcomeChanges } from "../../facts/services/rollouts.ts";
+import { pinOf } from "../../facts/volumes/copies.ts";
 import type {
   Change,
   GenericResourceIds,
@@ -18,16 +17,17 @@ import type {
   Task,
   Volume,
 } from "../../model/records.ts";
+import type { JobRun, JobState } from "../../model/services/job.ts";
+import type { ImageVolumes } from "../../model/services/mounts.ts";
+import type { Move } from "../../model/services/move.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import type { FolderPin, ImageVolumePin } from "../../model/volumes/volume-pin.ts";
 import { type State, versionKey } from "../../model/world.ts";
-import { saveFolderPins } from "./folder-pins.ts";
-import { withoutWaitFields, type Wait, waitFields } from "../view/wait.ts";
-import type { ImageVolumes } from "../../model/services/mounts.ts";
-import { saveImageVolumePins } from "./image-volume-pins.ts";
-import { makeCurrent, type Placer } from "../../volumes/make-current.ts";
-import { pinOf } from "../../facts/volumes/copies.ts";
 import { putPin } from "../../volumes/copy-list.ts";
+import { makeCurrent, type Placer } from "../../volumes/make-current.ts";
+import { withoutWaitFields, type Wait, waitFields } from "../view/wait.ts";
+import { saveFolderPins } from "./folder-pins.ts";
+import { saveImageVolumePins } from "./image-volume-pins.ts";
 import { saveKeptHostnames } from "./kept-hostnames.ts";
 
 export type Step =

@@ -2,12 +2,10 @@
 // resources. The view records which inputs were read, so that the planner can skip an up-to-date service until one of
 // those inputs may have changed. Each plan has its own view.
 
+import type { IdSource, NodeId, ServiceId, TaskId } from "../../base/ids.ts";
+import { invariant } from "../../base/invariant.ts";
 import { isHiddenFrom } from "../../facts/access/confined-stacks.ts";
-import { folderPinsOf } from "../../facts/volumes/host-folders.ts";
-import { grantsToReturnTo } from "../../grants/missing-grants.ts";
-import { servicesAwaiting } from "../../facts/services/completion.ts";
-import { unmetDependency, findServiceByName, MAX_ROLLBACK_WAIT_MS } from "../../facts/services/dependencies.ts";
-import { runsOf } from "../../facts/services/jobs.ts";
+import { nodesForTemplates } from "../../facts/nodes/node-constraints.ts";
 import {
   engineDownCondition,
   isAnyNodeUnresponsive,
@@ -15,12 +13,12 @@ import {
   isOfflineEdgeNode,
   nodesWithOutdatedRoutes,
 } from "../../facts/nodes/nodes.ts";
-import { missingPerReplicaVolumes, volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
-import { type RemovedNeed, removedNeedOf } from "../../facts/stacks/removed-needs.ts";
-import { hasEverStarted, lastGoodVersion } from "../../facts/services/rollouts.ts";
-import { type ServiceUse, serviceUses } from "../../facts/stacks/service-uses.ts";
-import { type Sidecar, sidecarsByMainId } from "../../facts/services/sidecars.ts";
 import { leaseMsOf } from "../../facts/nodes/sites.ts";
+import { servicesAwaiting } from "../../facts/services/completion.ts";
+import { unmetDependency, findServiceByName, MAX_ROLLBACK_WAIT_MS } from "../../facts/services/dependencies.ts";
+import { runsOf } from "../../facts/services/jobs.ts";
+import { hasEverStarted, lastGoodVersion } from "../../facts/services/rollouts.ts";
+import { type Sidecar, sidecarsByMainId } from "../../facts/services/sidecars.ts";
 import {
   taskReplacementDelayMs,
   hasTaskLease,
@@ -31,20 +29,24 @@ import {
   taskName,
   isHealthy,
 } from "../../facts/services/tasks.ts";
+import { type RemovedNeed, removedNeedOf } from "../../facts/stacks/removed-needs.ts";
+import { type ServiceUse, serviceUses } from "../../facts/stacks/service-uses.ts";
+import { folderPinsOf } from "../../facts/volumes/host-folders.ts";
+import { imageVolumePinsOf, pinToInherit } from "../../facts/volumes/image-volumes.ts";
+import { missingPerReplicaVolumes, volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
+import { isConfiguration } from "../../facts/volumes/sent-files.ts";
 import { type LockedVolume, lockedVolumes, followsAutomaticMove } from "../../facts/volumes/volume-transfers.ts";
+import { grantsToReturnTo } from "../../grants/missing-grants.ts";
 import { supports } from "../../model/features.ts";
-import { fencingToken } from "../../model/services/fencing-token.ts";
-import type { IdSource, NodeId, ServiceId, TaskId } from "../../base/ids.ts";
 import { heartbeatIntervalMsOf } from "../../model/nodes/lease.ts";
-import { invariant } from "../../base/invariant.ts";
-import type { JobRun, JobState } from "../../model/services/job.ts";
 import type { Node, NodeStatus, Service, ServiceVersion, Task, Volume } from "../../model/records.ts";
+import { fencingToken } from "../../model/services/fencing-token.ts";
+import type { JobRun, JobState } from "../../model/services/job.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
+import { chosenFailureActionOf } from "../../model/services/update-policy.ts";
 import { type Presence, versionKey, type World, volumeByName } from "../../model/world.ts";
-import { colocatedTask, schedulingContext } from "../../place/scheduling-context.ts";
-import { isEligibleIfEmpty, nodesForGlobalService, sidecarFailure } from "../../place/filters.ts";
-import { nodesForTemplates } from "../../facts/nodes/node-constraints.ts";
 import { ClusterUsage } from "../../place/cluster-usage.ts";
+import { isEligibleIfEmpty, nodesForGlobalService, sidecarFailure } from "../../place/filters.ts";
 import {
   planPreemption,
   unavailableVolumeReason,
@@ -55,14 +57,12 @@ import {
 } from "../../place/place.ts";
 import { type PlacementRequest, placementRequest } from "../../place/placement-request.ts";
 import type { Preemption } from "../../place/preempt.ts";
-import { exceededTaskLimit } from "./task-limit.ts";
+import { colocatedTask, schedulingContext } from "../../place/scheduling-context.ts";
+import { FreeMemory } from "./free-memory.ts";
 import { blocksPlacement, handsOverData } from "./old-writers.ts";
 import { type EvaluatedTask, evaluateTask, type ServiceSnapshot } from "./service-snapshot.ts";
+import { exceededTaskLimit } from "./task-limit.ts";
 import type { Wait } from "./wait.ts";
-import { imageVolumePinsOf, pinToInherit } from "../../facts/volumes/image-volumes.ts";
-import { FreeMemory } from "./free-memory.ts";
-import { isConfiguration } from "../../facts/volumes/sent-files.ts";
-import { chosenFailureActionOf } from "../../model/services/update-policy.ts";
 
 /**
  * The conditions under which an up-to-date service must be planned again, in addition to changes of its own records or

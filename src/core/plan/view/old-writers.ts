@@ -2,14 +2,14 @@
 // task with a lease (a time-limited right to run) that uses a stale copy of its volume, or whose service was removed and
 // deployed again. It also waits for the task of a removed service whose data it takes over. Pure.
 
-import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
-import { isGlobalService, nodesWith, tiedNodesOf } from "../../facts/volumes/copies.ts";
 import { serviceNameOf, templateOf } from "../../facts/services/tasks.ts";
+import { isGlobalService, nodesWith, tiedNodesOf } from "../../facts/volumes/copies.ts";
+import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
+import { localDataOf } from "../../facts/volumes/task-data.ts";
 import type { Task } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import type { ClusterUsage } from "../../place/cluster-usage.ts";
 import type { PlacementRequest } from "../../place/placement-request.ts";
-import { localDataOf } from "../../facts/volumes/task-data.ts";
 
 /** Whether the requested task must not be placed while `old` may run. */
 export function blocksPlacement(state: State, usage: ClusterUsage, old: Task, request: PlacementRequest): boolean {

@@ -1,6 +1,7 @@
 // Defines the snapshot of one service that the planner works on: its records, and each of its tasks evaluated once. All
 // decisions about the service read the snapshot, so all see the same state of a task. Pure.
 
+import type { NodeId } from "../../base/ids.ts";
 import {
   hasAttemptsLeft,
   hasFailed,
@@ -16,7 +17,6 @@ import {
   hasExhaustedRetries,
   templateOf,
 } from "../../facts/services/tasks.ts";
-import type { NodeId } from "../../base/ids.ts";
 import type { Service, ServiceVersion, Task, TaskStatus } from "../../model/records.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";

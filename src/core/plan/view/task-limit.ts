@@ -1,9 +1,9 @@
 // Keeps the overlapping runs of jobs within the limits on a stack's tasks, network rules and reservations. A deployment
 // counts each job as one run, so the planner must count the further ones. Pure.
 
+import type { ServiceId } from "../../base/ids.ts";
 import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
 import { countedServices, networkRulesOf, reservationsOf, selectorOf } from "../../facts/stacks/stack-size.ts";
-import type { ServiceId } from "../../base/ids.ts";
 import { formatAmount, limitOf, LIMITS } from "../../model/access/limits.ts";
 import { findCluster, type State } from "../../model/world.ts";
 

@@ -8,6 +8,9 @@ import type { ServiceView } from "#contract/services/services.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
 import { canRollBack, type DeployedVersion, type Deployment, deploymentsOf } from "../../model/deployments.ts";
 import type { Status } from "../../model/status.ts";
+import { clusterStore, mayChange, useAsyncValue, useQuery } from "../data/live.ts";
+import { callApi } from "../data/socket.ts";
+import { useStore } from "../data/store.ts";
 import {
   actorName,
   Badge,
@@ -19,10 +22,7 @@ import {
   type WithChildren,
 } from "./components.tsx";
 import { type DialogAction, DialogActionButton } from "./dialog.tsx";
-import { clusterStore, mayChange, useAsyncValue, useQuery } from "../data/live.ts";
 import { servicesKey } from "./routes.tsx";
-import { callApi } from "../data/socket.ts";
-import { useStore } from "../data/store.ts";
 import { Table } from "./table.tsx";
 
 const INITIAL_DEPLOYMENT_COUNT = 10;

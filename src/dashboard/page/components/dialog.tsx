@@ -4,8 +4,8 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Failure } from "../../protocol.ts";
-import { FailureNotice, titleOf } from "./components.tsx";
 import { Store, useStore } from "../data/store.ts";
+import { FailureNotice, titleOf } from "./components.tsx";
 
 const TOAST_MS = 5_000;
 

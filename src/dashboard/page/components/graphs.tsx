@@ -7,8 +7,8 @@ import UPlot from "uplot";
 import { formatBytes } from "#core/base/format-bytes.ts";
 import { type MetricName, pointsOf, type Point, appendPoint } from "../../model/series.ts";
 import { usageStore, useQuery } from "../data/live.ts";
-import { pluralize, percent, LoadingOrFailure } from "./components.tsx";
 import { useStore } from "../data/store.ts";
+import { pluralize, percent, LoadingOrFailure } from "./components.tsx";
 
 /**
  * Defines one graph. Its y-axis reaches at least `minAxisMax`, so that noise looks flat.

@@ -6,9 +6,9 @@ import { useEffect, useState } from "preact/hooks";
 import { formatBytes } from "#core/base/format-bytes.ts";
 import { sourceOf } from "../../model/log-lines.ts";
 import type { Failure } from "../../protocol.ts";
+import { type LogBatch, type LogRequest, readLogs } from "../data/log-stream.ts";
 import { pluralize } from "./components.tsx";
 import { toastStore } from "./dialog.tsx";
-import { type LogBatch, type LogRequest, readLogs } from "../data/log-stream.ts";
 
 /** The size is limited, because the browser keeps the whole file until the download is complete. */
 const MAX_DOWNLOAD_BYTES = 256 * 1024 * 1024;

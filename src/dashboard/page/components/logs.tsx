@@ -7,12 +7,12 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { LogLine, LogNote } from "#contract/services/tasks.ts";
 import { sourceOf, toLogQuery } from "../../model/log-lines.ts";
 import type { Failure } from "../../protocol.ts";
+import { clusterStore, connectionErrorStore, canOpenShell, nowMs } from "../data/live.ts";
+import { type LogRequest, type LogState, PAGE_LINES, readEarlier, useLogs } from "../data/log-stream.ts";
 import { FailureNotice, href, pluralize } from "./components.tsx";
 import { useSubmission } from "./dialog.tsx";
-import { clusterStore, connectionErrorStore, canOpenShell, nowMs } from "../data/live.ts";
 import { DownloadButton } from "./log-download.tsx";
 import { useLogFilter } from "./log-filter.tsx";
-import { type LogRequest, type LogState, PAGE_LINES, readEarlier, useLogs } from "../data/log-stream.ts";
 
 /** The maximum number of lines in a paused view. If earlier lines exceed it, the newest lines are dropped. */
 const MAX_PAUSED_LINES = 5_000;

@@ -1,12 +1,12 @@
 // Renders the nodes as cards with their usage, for the overview.
 
 import type { VNode } from "preact";
-import { formatBytes } from "#core/base/format-bytes.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { sortedByName, type Cluster } from "../../model/cluster.ts";
 import { nodeStatus } from "../../model/status.ts";
-import { Badge, Bar, href, percent, pluralize } from "./components.tsx";
 import { usageStore } from "../data/live.ts";
+import { Badge, Bar, href, percent, pluralize } from "./components.tsx";
 
 export const ADD_NODE_HINT = "Add one with davit node add root@HOST.";
 const NEARLY_FULL_FRACTION = 0.9;

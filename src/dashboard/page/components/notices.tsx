@@ -1,17 +1,17 @@
 // Renders the notices at the top of a page: problems with their remedies, and rollouts with their progress.
 
 import type { VNode } from "preact";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { RolloutView } from "#contract/services/rollouts.ts";
 import type { FailureCause, ServiceView } from "#contract/services/services.ts";
-import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { type Cluster, problemsOf } from "../../model/cluster.ts";
 import { isPaused, problemTone, taskStatus } from "../../model/status.ts";
-import { DialogActionButton } from "./dialog.tsx";
 import { mayChange } from "../data/live.ts";
+import { callApi } from "../data/socket.ts";
 import { Bar, href, Link, useShowMore, RelativeTime } from "./components.tsx";
+import { DialogActionButton } from "./dialog.tsx";
 import { RemedyText } from "./remedy.tsx";
 import { changeCommand, changeEnvironment, changeImage, undoUpdate } from "./service-changes.tsx";
-import { callApi } from "../data/socket.ts";
 import { TaskLinks } from "./task-links.tsx";
 
 const INITIAL_NOTICE_COUNT = 8;

@@ -3,12 +3,12 @@
 import type { VNode } from "preact";
 import type { ServiceDetailView, ServiceView } from "#contract/services/services.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
+import { clusterStore, useQuery } from "../data/live.ts";
+import { callApi } from "../data/socket.ts";
+import { LoadingOrFailure } from "./components.tsx";
 import type { DialogAction } from "./dialog.tsx";
 import { VersionDiff } from "./lazy-components.ts";
-import { clusterStore, useQuery } from "../data/live.ts";
 import { changedKeyValues, KeyValueFields } from "./pair-fields.tsx";
-import { LoadingOrFailure } from "./components.tsx";
-import { callApi } from "../data/socket.ts";
 
 const COMPOSE_FILE_REMINDER = "Change your Compose file too, or its next deployment undoes this.";
 const NEW_VERSION_EFFECT = `davit makes a new version and replaces the tasks. ${COMPOSE_FILE_REMINDER}`;

@@ -4,9 +4,9 @@
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Failure } from "../../protocol.ts";
-import { FailureNotice } from "./components.tsx";
 import { startCall } from "../data/socket.ts";
 import type { TerminalWindow } from "../terminal/terminal-frame.ts";
+import { FailureNotice } from "./components.tsx";
 
 type ShellStatus = { readonly text: string; readonly failure?: Failure };
 type ShellOptions = {

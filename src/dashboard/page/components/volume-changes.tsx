@@ -2,20 +2,20 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { formatBytes } from "#core/base/format-bytes.ts";
+import { formatDuration } from "#client/units.ts";
 import type { SnapshotView, VolumeBackupView } from "#contract/volumes/backups.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { consistencyWarning, newestOfOneMoment } from "#core/backups/consistency.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { promotionWarnings } from "#core/facts/volumes/promotion-warnings.ts";
 import { restoreTargetWarnings } from "#core/facts/volumes/restore-warnings.ts";
 import { type Cluster, sortedByName } from "../../model/cluster.ts";
-import { formatDuration } from "#client/units.ts";
 import { volumeTrouble } from "../../model/volume-trouble.ts";
-import { DateTime, DefinitionList, FailureNotice } from "./components.tsx";
-import type { DialogAction } from "./dialog.tsx";
 import { mayChange, nowMs, useAsyncValue } from "../data/live.ts";
 import { callApi } from "../data/socket.ts";
 import { Store } from "../data/store.ts";
+import { DateTime, DefinitionList, FailureNotice } from "./components.tsx";
+import type { DialogAction } from "./dialog.tsx";
 
 /** The start time of the last operation that this tab has requested, by volume id. */
 export const operationStartTimeStore = new Store<ReadonlyMap<string, string>>(new Map());

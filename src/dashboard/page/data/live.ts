@@ -4,15 +4,15 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { ResponseOf, RouteInput } from "#contract/api.ts";
 import type { EventView, VersionView } from "#contract/cluster/system.ts";
-import type { TaskView } from "#contract/services/tasks.ts";
-import type { UsageView } from "#contract/monitoring/usage.ts";
 import type { WatchState } from "#contract/cluster/watch.ts";
+import type { UsageView } from "#contract/monitoring/usage.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
+import { matchesStack } from "#core/model/services/stack-name.ts";
 import { applyWatchState, type Cluster } from "../../model/cluster.ts";
 import type { RequestRoute, Failure, StreamRoute } from "../../protocol.ts";
 import { callApi, connect, subscribe, type StreamEvent } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
-import { matchesStack } from "#core/model/services/stack-name.ts";
 
 const RECONNECT_DELAY_MS = 2_000;
 /** Pause between batches of log lines or events, so that the page stays responsive during a flood. */

@@ -3,18 +3,18 @@
 
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { formatBytes } from "#core/base/format-bytes.ts";
+import { describeOrder } from "#client/update-order.ts";
 import { textOfFile } from "#compose/tree/disk.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { MAX_UPLOAD_BYTES, type ComposeUpload } from "../../protocol.ts";
-import { toastStore, useSubmission } from "../components/dialog.tsx";
 import { Badge, pluralize, FailureNotice, Heading } from "../components/components.tsx";
+import { toastStore, useSubmission } from "../components/dialog.tsx";
+import { Table } from "../components/table.tsx";
 import { base64Of } from "../data/files.ts";
 import { mayDeploy } from "../data/live.ts";
 import { startCall } from "../data/socket.ts";
 import { Store, useStore } from "../data/store.ts";
-import { Table } from "../components/table.tsx";
-import { describeOrder } from "#client/update-order.ts";
 
 const STEP_TONES = { create: "good", update: "busy", remove: "bad", unchanged: "quiet" } as const;
 const EXAMPLE = 'services:\n  web:\n    image: nginx:1.27-alpine\n    ports: ["8080:80"]';

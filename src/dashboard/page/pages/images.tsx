@@ -2,10 +2,10 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { formatBytes } from "#core/base/format-bytes.ts";
 import { shortImage } from "#client/units.ts";
 import type { ImageCheckView, ImageView } from "#contract/services/images.ts";
 import type { ServiceView } from "#contract/services/services.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
 import { digestHex, isClusterImage, shortReference } from "#core/model/services/image.ts";
 import { PROGRAM_IMAGE } from "#core/model/services/program.ts";
@@ -21,9 +21,9 @@ import {
   RelativeTime,
 } from "../components/components.tsx";
 import { type DialogAction, DialogActionButton, useSubmission } from "../components/dialog.tsx";
+import { Table } from "../components/table.tsx";
 import { mayChange, useLastEvent, useQuery } from "../data/live.ts";
 import { callApi } from "../data/socket.ts";
-import { Table } from "../components/table.tsx";
 
 const CHECK_STATUSES = {
   current: ["good", "up to date"],

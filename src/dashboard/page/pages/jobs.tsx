@@ -6,10 +6,6 @@ import type { JobView } from "#contract/services/jobs.ts";
 import { sortedByName } from "../../model/cluster.ts";
 import { displayName } from "../../model/stacks.ts";
 import { runStatus } from "../../model/status.ts";
-import { DialogActionButton } from "../components/dialog.tsx";
-import { Logs } from "../components/lazy-components.ts";
-import { mayChange, useQuery } from "../data/live.ts";
-import { Notices } from "../components/notices.tsx";
 import {
   Badge,
   describeImage,
@@ -22,8 +18,12 @@ import {
   LoadingOrFailure,
   RelativeTime,
 } from "../components/components.tsx";
-import { callApi } from "../data/socket.ts";
+import { DialogActionButton } from "../components/dialog.tsx";
+import { Logs } from "../components/lazy-components.ts";
+import { Notices } from "../components/notices.tsx";
 import { Table } from "../components/table.tsx";
+import { mayChange, useQuery } from "../data/live.ts";
+import { callApi } from "../data/socket.ts";
 import { TaskTable } from "./tasks.tsx";
 
 export function Jobs(props: PageProps): VNode {

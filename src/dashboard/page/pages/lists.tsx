@@ -2,10 +2,8 @@
 
 import type { VNode } from "preact";
 import type { EventView } from "#contract/cluster/system.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
 import { sortedByName, type Cluster } from "../../model/cluster.ts";
-import { DialogActionButton } from "../components/dialog.tsx";
-import { isAdmin, useQuery, useStream } from "../data/live.ts";
-import { Notices } from "../components/notices.tsx";
 import {
   actorName,
   Badge,
@@ -18,10 +16,12 @@ import {
   RelativeTime,
   href,
 } from "../components/components.tsx";
-import { callApi } from "../data/socket.ts";
+import { DialogActionButton } from "../components/dialog.tsx";
+import { Notices } from "../components/notices.tsx";
 import { Table } from "../components/table.tsx";
-import type { TaskView } from "#contract/services/tasks.ts";
 import { TaskLinks } from "../components/task-links.tsx";
+import { isAdmin, useQuery, useStream } from "../data/live.ts";
+import { callApi } from "../data/socket.ts";
 
 /** The maximum number of events or audit entries that the API returns in one request. */
 const MAX_ENTRIES = 1_000;

@@ -5,8 +5,8 @@ import type { VNode } from "preact";
 import type { EventView } from "#contract/cluster/system.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import { FailureNotice, Heading, href, Links, type PageProps } from "../components/components.tsx";
-import { useStream } from "../data/live.ts";
 import { Logs } from "../components/logs.tsx";
+import { useStream } from "../data/live.ts";
 
 /** Removed services beyond this limit are not listed, but their logs can still be opened by name. */
 const MAX_LISTED_REMOVED_SERVICES = 100;

@@ -1,16 +1,10 @@
 // Renders nodes as a list, and as a page for one node with its graphs and tasks.
 
 import type { VNode } from "preact";
-import { formatBytes } from "#core/base/format-bytes.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { sortedByName, type Cluster } from "../../model/cluster.ts";
 import { nodeStatus } from "../../model/status.ts";
-import { type DialogAction, DialogActionButton } from "../components/dialog.tsx";
-import { Graphs } from "../components/lazy-components.ts";
-import { isAdmin, isUnconfined } from "../data/live.ts";
-import { ADD_NODE_HINT } from "../components/node-cards.tsx";
-import { Notices } from "../components/notices.tsx";
-import { changedKeyValues, KeyValueFields } from "../components/pair-fields.tsx";
 import {
   Badge,
   pluralize,
@@ -20,8 +14,14 @@ import {
   NotFound,
   type PageProps,
 } from "../components/components.tsx";
-import { callApi } from "../data/socket.ts";
+import { type DialogAction, DialogActionButton } from "../components/dialog.tsx";
+import { Graphs } from "../components/lazy-components.ts";
+import { ADD_NODE_HINT } from "../components/node-cards.tsx";
+import { Notices } from "../components/notices.tsx";
+import { changedKeyValues, KeyValueFields } from "../components/pair-fields.tsx";
 import { Table } from "../components/table.tsx";
+import { isAdmin, isUnconfined } from "../data/live.ts";
+import { callApi } from "../data/socket.ts";
 import { TaskTable } from "./tasks.tsx";
 
 const NODE_DETAILS: Readonly<Record<string, (node: NodeView) => string | undefined>> = {

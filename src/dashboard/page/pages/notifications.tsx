@@ -17,9 +17,9 @@ import {
   useShowMore,
 } from "../components/components.tsx";
 import { type DialogAction, DialogActionButton } from "../components/dialog.tsx";
+import { Table } from "../components/table.tsx";
 import { isAdmin, usageStore, useQuery, versionStore } from "../data/live.ts";
 import { callApi } from "../data/socket.ts";
-import { Table } from "../components/table.tsx";
 
 const INITIAL_MESSAGE_COUNT = 10;
 const CHANNEL_TONES = { unused: "quiet", ok: "good", retrying: "warn", failing: "bad" } as const;

@@ -1,15 +1,12 @@
 // Renders the start page: problems, rollouts, and a card for each node and service.
 
 import type { VNode } from "preact";
-import { formatBytes } from "#core/base/format-bytes.ts";
 import type { IngressRouteView } from "#contract/network/ingress.ts";
 import type { ServiceView } from "#contract/services/services.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { type Cluster, problemsOf, sortedByName } from "../../model/cluster.ts";
 import { displayName, groupServices, stackStatus } from "../../model/stacks.ts";
 import { problemTone, serviceStatus, type Status } from "../../model/status.ts";
-import { mayDeploy, nowMs, usageStore } from "../data/live.ts";
-import { NodeCards } from "../components/node-cards.tsx";
-import { Notices } from "../components/notices.tsx";
 import {
   Badge,
   Bar,
@@ -25,7 +22,10 @@ import {
   useShowMore,
   RelativeTime,
 } from "../components/components.tsx";
+import { NodeCards } from "../components/node-cards.tsx";
+import { Notices } from "../components/notices.tsx";
 import { RouteLinks, useRoutes } from "../components/routes.tsx";
+import { mayDeploy, nowMs, usageStore } from "../data/live.ts";
 
 const INITIAL_CARD_COUNT = 120;
 const MAX_NAMED_VOLUMES = 8;

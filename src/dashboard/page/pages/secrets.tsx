@@ -3,17 +3,17 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { MAX_SECRET_BYTES } from "#contract/base/constants.ts";
 import type { SecretView } from "#contract/access/secrets.ts";
+import { MAX_SECRET_BYTES } from "#contract/base/constants.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import type { Failure } from "../../protocol.ts";
 import { Heading, Link, Links, LoadingOrFailure, type PageProps, RelativeTime } from "../components/components.tsx";
 import { type DialogAction, DialogActionButton } from "../components/dialog.tsx";
+import { submitOnEnter } from "../components/pair-fields.tsx";
+import { Table } from "../components/table.tsx";
 import { base64Of } from "../data/files.ts";
 import { mayChange, useLastEvent, useQuery } from "../data/live.ts";
-import { submitOnEnter } from "../components/pair-fields.tsx";
 import { callApi } from "../data/socket.ts";
-import { Table } from "../components/table.tsx";
 
 export function Secrets({ cluster }: PageProps): VNode {
   // Changes to services and volumes affect the "Used by" column, so reload after an event of any type.

@@ -11,13 +11,6 @@ import type { Cluster } from "../../model/cluster.ts";
 import { serviceSettings } from "../../model/service-settings.ts";
 import { displayName } from "../../model/stacks.ts";
 import { serviceStatus } from "../../model/status.ts";
-import { VersionDiff } from "../components/differences.tsx";
-import { DialogActionButton } from "../components/dialog.tsx";
-import { Graphs, Logs } from "../components/lazy-components.ts";
-import { mayChange, useQuery } from "../data/live.ts";
-import { NodeButtons } from "./nodes.tsx";
-import { Notices } from "../components/notices.tsx";
-import { ServiceCards } from "./overview.tsx";
 import {
   actorName,
   Badge,
@@ -31,6 +24,11 @@ import {
   LoadingOrFailure,
   RelativeTime,
 } from "../components/components.tsx";
+import { DialogActionButton } from "../components/dialog.tsx";
+import { VersionDiff } from "../components/differences.tsx";
+import { Graphs, Logs } from "../components/lazy-components.ts";
+import { Notices } from "../components/notices.tsx";
+import { RouteLinks } from "../components/routes.tsx";
 import {
   changeCommand,
   changeEnvironment,
@@ -42,8 +40,10 @@ import {
   undoUpdate,
   ServiceDetailLoader,
 } from "../components/service-changes.tsx";
-import { RouteLinks } from "../components/routes.tsx";
 import { Table } from "../components/table.tsx";
+import { mayChange, useQuery } from "../data/live.ts";
+import { NodeButtons } from "./nodes.tsx";
+import { ServiceCards } from "./overview.tsx";
 import { TaskTable } from "./tasks.tsx";
 
 type ServiceProps = { readonly cluster: Cluster; readonly service: ServiceView };

@@ -18,10 +18,10 @@ import {
   Tabs,
 } from "../components/components.tsx";
 import { Deployments } from "../components/deployments.tsx";
-import { useQuery } from "../data/live.ts";
-import { ServiceGrid } from "./overview.tsx";
 import { RouteLinks, servicesKey, useRoutes } from "../components/routes.tsx";
 import { Table } from "../components/table.tsx";
+import { useQuery } from "../data/live.ts";
+import { ServiceGrid } from "./overview.tsx";
 
 const MAX_ROUTES_IN_TABLE = 3;
 

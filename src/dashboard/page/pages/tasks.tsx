@@ -2,13 +2,11 @@
 // shell.
 
 import type { VNode } from "preact";
-import { formatBytes } from "#core/base/format-bytes.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { sortedByName } from "../../model/cluster.ts";
 import { displayName } from "../../model/stacks.ts";
 import { taskStatus } from "../../model/status.ts";
-import { Logs, Shell } from "../components/lazy-components.ts";
-import { clusterStore, canOpenShell, usageStore, useQuery } from "../data/live.ts";
 import {
   Badge,
   describeImage,
@@ -23,8 +21,10 @@ import {
   LoadingOrFailure,
   RelativeTime,
 } from "../components/components.tsx";
+import { Logs, Shell } from "../components/lazy-components.ts";
 import { Table } from "../components/table.tsx";
 import { TaskLinks } from "../components/task-links.tsx";
+import { clusterStore, canOpenShell, usageStore, useQuery } from "../data/live.ts";
 
 export function TaskTable({
   tasks,

@@ -2,11 +2,11 @@
 
 import type { VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
+import type { EventView } from "#contract/cluster/system.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { consistencyLabel } from "#core/backups/consistency.ts";
 import { knownBackupTime } from "#core/backups/volume-backups.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
-import type { EventView } from "#contract/cluster/system.ts";
-import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { backupStatus, progressOf, lastOperationResult } from "../../model/backups.ts";
 import { type Cluster, problemsOf, sortedByName } from "../../model/cluster.ts";
 import { runStatus, serviceStatus } from "../../model/status.ts";
@@ -24,10 +24,8 @@ import {
   RelativeTime,
 } from "../components/components.tsx";
 import { DialogActionButton } from "../components/dialog.tsx";
-import { useQuery, useStream } from "../data/live.ts";
 import { Notices } from "../components/notices.tsx";
 import { servicesKey } from "../components/routes.tsx";
-import { useStore } from "../data/store.ts";
 import { Table } from "../components/table.tsx";
 import {
   backupAction,
@@ -40,6 +38,8 @@ import {
   switchToStaleDataAction,
   testRestoreAction,
 } from "../components/volume-changes.tsx";
+import { useQuery, useStream } from "../data/live.ts";
+import { useStore } from "../data/store.ts";
 
 /** The page looks for the last operation's result in this many events of the cluster. The API allows no more. */
 const SEARCHED_EVENT_COUNT = 1_000;

@@ -1,9 +1,9 @@
 // Renders the two lists of volumes: where their data is, and the state of their backups.
 
 import type { VNode } from "preact";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { knownBackupTime } from "#core/backups/volume-backups.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
-import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { backupStatus } from "../../model/backups.ts";
 import { type Cluster, sortedByName } from "../../model/cluster.ts";
 import { volumeTrouble } from "../../model/volume-trouble.ts";

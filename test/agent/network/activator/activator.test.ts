@@ -6,8 +6,8 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
 import type { ServiceId } from "#core/base/ids.ts";
 import type { Log } from "#ports/log.ts";
-import { Activator } from "#workers/agent/network/activator/activator.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { Activator } from "#workers/agent/network/activator/activator.ts";
 import { endpoint, service, viewOf } from "../firewall/views.ts";
 
 const SILENT = {

@@ -3,10 +3,10 @@
 import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import type { NetworkView } from "#ports/node-network.ts";
-import { Activator } from "#workers/agent/network/activator/activator.ts";
-import { ServiceActivityReporter } from "#workers/agent/network/activator/service-activity.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
+import { Activator } from "#workers/agent/network/activator/activator.ts";
+import { ServiceActivityReporter } from "#workers/agent/network/activator/service-activity.ts";
 
 test("a function without traffic is active as long as it has work that goes on after its answers", async () => {
   const clock = new FakeClock();

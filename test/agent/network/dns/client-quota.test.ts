@@ -5,12 +5,12 @@ import { connect, type Socket } from "node:net";
 import { streamEncode } from "dns-packet";
 import { expect, onTestFinished, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { ClientQuota } from "#workers/agent/network/dns/client-quota.ts";
 import { Forwarder } from "#workers/agent/network/dns/forwarder.ts";
 import { listen } from "#workers/agent/network/dns/name-server.ts";
 import { Responder } from "#workers/agent/network/dns/respond.ts";
 import { Zone } from "#workers/agent/network/dns/zone.ts";
-import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { endpoint, meshOf, serviceRoutes } from "../network-fixtures.ts";
 
 const LIMITS = { shared: 20, perClient: 10, guaranteed: 2 };

@@ -5,9 +5,9 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { DnsController } from "#workers/agent/network/dns/dns-controller.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
+import { DnsController } from "#workers/agent/network/dns/dns-controller.ts";
 import { NODE, taskAssignmentOf, taskId } from "../../agent-world.ts";
 import { meshNode, meshOf } from "../network-fixtures.ts";
 

@@ -2,8 +2,8 @@
 
 import { networkInterfaces } from "node:os";
 import { afterEach, expect, test } from "vitest";
-import { Forwarder } from "#workers/agent/network/dns/forwarder.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { Forwarder } from "#workers/agent/network/dns/forwarder.ts";
 
 /** A query with ID 0x0102 and one question: "a" IN A. */
 const QUERY = Uint8Array.from([1, 2, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 1, 97, 0, 0, 1, 0, 1]);

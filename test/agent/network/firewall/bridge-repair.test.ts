@@ -3,8 +3,8 @@
 import { beforeEach, expect, test } from "vitest";
 import type { EngineNetwork } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
-import { BridgeRepair, type BridgeRepairHost } from "#workers/agent/network/firewall/bridge-repair.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { BridgeRepair, type BridgeRepairHost } from "#workers/agent/network/firewall/bridge-repair.ts";
 
 const NETWORK: EngineNetwork = {
   id: "davit0",

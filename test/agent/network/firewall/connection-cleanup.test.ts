@@ -1,11 +1,11 @@
 // Tests when the firewall controller deletes the tracked connections to an endpoint that is gone.
 
 import { beforeEach, describe, expect, test } from "vitest";
+import { type FakeClock, settle } from "#test/fakes/fake-clock.ts";
 import { Conntrack } from "#workers/agent/network/firewall/conntrack.ts";
 import type { FirewallController } from "#workers/agent/network/firewall/firewall-controller.ts";
-import { type FakeClock, settle } from "#test/fakes/fake-clock.ts";
-import { endpoint, service, viewOf } from "./views.ts";
 import { createFirewall, type FakeHost, viewWith } from "./fake-firewall.ts";
+import { endpoint, service, viewOf } from "./views.ts";
 
 /** The tracked connections, as lines of `conntrack -L`, and the conntrack calls so far. */
 let flows = "";

@@ -3,14 +3,14 @@
 
 import type { Log } from "#ports/log.ts";
 import type { NetworkView } from "#ports/node-network.ts";
-import { Conntrack } from "#workers/agent/network/firewall/conntrack.ts";
-import type { DockerFirewall } from "#workers/agent/network/firewall/docker-firewall.ts";
-import type { FirewallHost, RuleWatcher } from "#workers/agent/network/firewall/firewall-host.ts";
-import { FirewallController } from "#workers/agent/network/firewall/firewall-controller.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { ANTI_SPOOFING_TABLE } from "#workers/agent/network/firewall/anti-spoofing-rules.ts";
 import { AntiSpoofing, type BridgePortHost } from "#workers/agent/network/firewall/anti-spoofing.ts";
+import { Conntrack } from "#workers/agent/network/firewall/conntrack.ts";
+import type { DockerFirewall } from "#workers/agent/network/firewall/docker-firewall.ts";
+import { FirewallController } from "#workers/agent/network/firewall/firewall-controller.ts";
+import type { FirewallHost, RuleWatcher } from "#workers/agent/network/firewall/firewall-host.ts";
 import { FIREWALL_TABLE } from "#workers/agent/network/firewall/names.ts";
-import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { endpoint, FACTS, service, viewOf } from "./views.ts";
 
 /** Simulates the kernel's nftables tables, Docker's DOCKER-USER chain and a bridge with ports. */

@@ -1,12 +1,12 @@
 // Tests how the firewall controller applies a network view to a host, and removes its rules again.
 
 import { beforeEach, describe, expect, test } from "vitest";
+import type { FakeClock } from "#test/fakes/fake-clock.ts";
 import type { FirewallController } from "#workers/agent/network/firewall/firewall-controller.ts";
 import { planFirewall } from "#workers/agent/network/firewall/plan-firewall.ts";
 import { renderRuleset } from "#workers/agent/network/firewall/ruleset.ts";
-import type { FakeClock } from "#test/fakes/fake-clock.ts";
-import { FACTS } from "./views.ts";
 import { createFirewall, type FakeHost, viewWith } from "./fake-firewall.ts";
+import { FACTS } from "./views.ts";
 
 let host: FakeHost;
 let clock: FakeClock;

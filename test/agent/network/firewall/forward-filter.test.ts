@@ -1,11 +1,11 @@
 // Tests that davit reports a chain of the host's own firewall that drops the containers' traffic.
 
 import { beforeEach, describe, expect, test } from "vitest";
-import { describeDroppingChain, parseForwardChains } from "#workers/agent/network/firewall/forward-filter.ts";
-import type { FirewallController } from "#workers/agent/network/firewall/firewall-controller.ts";
 import type { FakeClock } from "#test/fakes/fake-clock.ts";
-import { viewOf } from "./views.ts";
+import type { FirewallController } from "#workers/agent/network/firewall/firewall-controller.ts";
+import { describeDroppingChain, parseForwardChains } from "#workers/agent/network/firewall/forward-filter.ts";
 import { createFirewall, type FakeHost } from "./fake-firewall.ts";
+import { viewOf } from "./views.ts";
 
 let host: FakeHost;
 let clock: FakeClock;

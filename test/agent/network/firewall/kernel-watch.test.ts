@@ -1,10 +1,10 @@
 // Tests which output lines of the kernel monitors (links and nftables rules) trigger a check of the firewall.
 
 import { expect, test } from "vitest";
-import { BRIDGE_MONITOR, KernelWatch, ruleMonitor } from "#workers/agent/network/firewall/kernel-watch.ts";
-import { ForeignEdits } from "#workers/agent/network/firewall/foreign-edits.ts";
-import { ROUTING_DELETIONS } from "#workers/agent/network/mesh/deletion-watch.ts";
 import { createSystemClock } from "#system/clock.ts";
+import { ForeignEdits } from "#workers/agent/network/firewall/foreign-edits.ts";
+import { BRIDGE_MONITOR, KernelWatch, ruleMonitor } from "#workers/agent/network/firewall/kernel-watch.ts";
+import { ROUTING_DELETIONS } from "#workers/agent/network/mesh/deletion-watch.ts";
 
 test("a new network interface triggers a firewall check only if it is davit's bridge or one of that bridge's ports", () => {
   const lines = [

@@ -6,9 +6,9 @@ import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import type { NetworkMember } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
-import { parsePeerIndex } from "#workers/agent/network/firewall/linux-bridge-ports.ts";
 import { planAntiSpoofing, type BridgePort } from "#workers/agent/network/firewall/anti-spoofing-rules.ts";
 import { AntiSpoofing, type BridgePortHost } from "#workers/agent/network/firewall/anti-spoofing.ts";
+import { parsePeerIndex } from "#workers/agent/network/firewall/linux-bridge-ports.ts";
 import { renderRuleset } from "#workers/agent/network/firewall/ruleset.ts";
 
 const FIRST: BridgePort = {

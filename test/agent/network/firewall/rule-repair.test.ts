@@ -1,11 +1,11 @@
 // Tests that the firewall controller restores the rules and bridge settings that other programs remove.
 
 import { beforeEach, describe, expect, test } from "vitest";
-import type { FirewallController } from "#workers/agent/network/firewall/firewall-controller.ts";
-import type { BridgePortHost } from "#workers/agent/network/firewall/anti-spoofing.ts";
 import { type FakeClock, settle } from "#test/fakes/fake-clock.ts";
-import { viewOf } from "./views.ts";
+import type { BridgePortHost } from "#workers/agent/network/firewall/anti-spoofing.ts";
+import type { FirewallController } from "#workers/agent/network/firewall/firewall-controller.ts";
 import { createFirewall, type FakeHost, viewWith } from "./fake-firewall.ts";
+import { viewOf } from "./views.ts";
 
 /** State of the fake bridge, which starts without ports, and the anti-spoofing rules loaded so far. */
 let portLoads: string[] = [];

@@ -5,13 +5,13 @@ import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import type { NetworkView } from "#ports/node-network.ts";
+import { preferOwnSite } from "#workers/agent/network/base/site-preference.ts";
 import { renderResolvConf } from "#workers/agent/network/dns/resolv-conf.ts";
 import { Zone } from "#workers/agent/network/dns/zone.ts";
 import { planFirewall } from "#workers/agent/network/firewall/plan-firewall.ts";
 import { renderRuleset } from "#workers/agent/network/firewall/ruleset.ts";
-import { planServers } from "#workers/agent/network/ingress/plan-servers.ts";
 import { proxyConfig } from "#workers/agent/network/ingress/config/proxy-config.ts";
-import { preferOwnSite } from "#workers/agent/network/base/site-preference.ts";
+import { planServers } from "#workers/agent/network/ingress/plan-servers.ts";
 import { meshWithSites } from "../network-fixtures.ts";
 import { endpoint, FACTS, inNetworks, service, taskAt, viewOf } from "./views.ts";
 

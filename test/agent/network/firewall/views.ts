@@ -2,8 +2,8 @@
 // endpoints.
 
 import { asId } from "#core/base/ids.ts";
-import type { Endpoint, MeshNode, NetworkRoutes, ServiceRoutes } from "#core/model/network/routes.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { Endpoint, MeshNode, NetworkRoutes, ServiceRoutes } from "#core/model/network/routes.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import type { HostNetworkInfo } from "#workers/agent/network/firewall/rule-inputs.ts";
 import { taskAssignmentOf } from "../../agent-world.ts";

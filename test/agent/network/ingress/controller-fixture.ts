@@ -2,14 +2,14 @@
 // views.
 
 import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
-import type { IngressSpec } from "#core/model/network/ingress.ts";
 import { asId } from "#core/base/ids.ts";
+import type { IngressSpec } from "#core/model/network/ingress.ts";
 import type { Endpoint, IngressRoutes } from "#core/model/network/routes.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { createHasher } from "#system/hasher.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { IngressController } from "#workers/agent/network/ingress/ingress-controller.ts";
 import { ProxyUnit } from "#workers/agent/network/ingress/proxy-unit.ts";
-import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { DIRECTORY, FakeProxy, MemoryFiles } from "./fake-proxy.ts";
 
 const hasher = createHasher();

@@ -3,8 +3,8 @@
 
 import { beforeEach, describe, expect, test } from "vitest";
 import type { IngressController } from "#workers/agent/network/ingress/ingress-controller.ts";
-import type { FakeProxy } from "./fake-proxy.ts";
 import { IngressHost, endpoint, route, view } from "./controller-fixture.ts";
+import type { FakeProxy } from "./fake-proxy.ts";
 
 describe("ingress traffic statistics", () => {
   let host: IngressHost;

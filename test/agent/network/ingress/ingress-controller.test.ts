@@ -3,15 +3,15 @@
 
 import { setImmediate } from "node:timers/promises";
 import { beforeEach, describe, expect, test } from "vitest";
+import type { FakeClock } from "#test/fakes/fake-clock.ts";
+import type { BackendPool } from "#workers/agent/network/ingress/config/backend-pool.ts";
 import {
   type IngressController,
   MAX_SAVED_RELOADS,
   RELOAD_INTERVAL_MS,
 } from "#workers/agent/network/ingress/ingress-controller.ts";
-import type { BackendPool } from "#workers/agent/network/ingress/config/backend-pool.ts";
-import type { FakeClock } from "#test/fakes/fake-clock.ts";
-import type { FakeProxy, MemoryFiles } from "./fake-proxy.ts";
 import { IngressHost, endpoint, pemFor, route, view } from "./controller-fixture.ts";
+import type { FakeProxy, MemoryFiles } from "./fake-proxy.ts";
 
 let machine: IngressHost;
 let files: MemoryFiles;

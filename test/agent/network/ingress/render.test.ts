@@ -4,10 +4,12 @@
 import { join } from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { IngressSpec } from "#core/model/network/ingress.ts";
 import { asId } from "#core/base/ids.ts";
+import type { IngressSpec } from "#core/model/network/ingress.ts";
 import { createHasher } from "#system/hasher.ts";
+import { FULL_ROUTE } from "#test/fakes/full-route.ts";
 import { EMPTY_POOL, planBackendPool, SPARE_BACKENDS } from "#workers/agent/network/ingress/config/backend-pool.ts";
+import type { ProxyRoute } from "#workers/agent/network/ingress/config/proxy-config.ts";
 import { quoteWord } from "#workers/agent/network/ingress/config/quote.ts";
 import {
   backendInput,
@@ -19,8 +21,6 @@ import {
   globalSettingsFor,
   renderConfig,
 } from "#workers/agent/network/ingress/config/render-config.ts";
-import type { ProxyRoute } from "#workers/agent/network/ingress/config/proxy-config.ts";
-import { FULL_ROUTE } from "#test/fakes/full-route.ts";
 import { DIRECTORY } from "./fake-proxy.ts";
 
 const hasher = createHasher();

@@ -7,14 +7,14 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import type { PublishedPort } from "#core/model/network/published-port.ts";
 import type { Log } from "#ports/log.ts";
 import type { NetworkView } from "#ports/node-network.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { parseIpv6Addresses } from "#workers/agent/host/ipv6-addresses.ts";
+import { RELAY_ADDRESS, relayedPorts, relaySourceOf } from "#workers/agent/network/base/ipv6-relay-plan.ts";
 import { planFirewall } from "#workers/agent/network/firewall/plan-firewall.ts";
 import { Ipv6RelayController } from "#workers/agent/network/ipv6/relay-controller.ts";
-import { RELAY_ADDRESS, relayedPorts, relaySourceOf } from "#workers/agent/network/base/ipv6-relay-plan.ts";
 import { TcpRelay } from "#workers/agent/network/ipv6/tcp-relay.ts";
 import { FLOW_TIMEOUT_MS, UdpRelay } from "#workers/agent/network/ipv6/udp-relay.ts";
 import { listenOnUdp } from "#workers/agent/os/udp-server.ts";
-import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { FACTS, service, taskAt, viewOf } from "../firewall/views.ts";
 
 const SILENT = { warn: () => undefined } as unknown as Log;

@@ -4,10 +4,10 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { GatewayLinks } from "#workers/agent/network/mesh/gateway-links.ts";
-import type { WireguardPeer } from "#workers/agent/network/mesh/plan-mesh.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
+import { GatewayLinks } from "#workers/agent/network/mesh/gateway-links.ts";
+import type { WireguardPeer } from "#workers/agent/network/mesh/plan-mesh.ts";
 
 const [RIGHT, WRONG] = ["192.0.2.1:51820", "192.0.2.99:51820"];
 const EDGE_NODE: WireguardPeer = { publicKey: "key=", path: "toEdgeNode", allowedIps: ["10.210.4.0/24"] };

@@ -3,11 +3,11 @@
 import { expect, test } from "vitest";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { buildMeshSection } from "#core/routes/cluster-routes.ts";
+import { serve } from "#test/api/serving.ts";
 import { planFirewall } from "#workers/agent/network/firewall/plan-firewall.ts";
 import { planMesh } from "#workers/agent/network/mesh/plan-mesh.ts";
 import { chooseAddress, usableEndpoints } from "#workers/agent/network/mesh/underlay.ts";
 import type { RunHostCommand } from "#workers/agent/os/run-command.ts";
-import { serve } from "#test/api/serving.ts";
 import { viewOf } from "../firewall/views.ts";
 import { meshOf, meshWithSites } from "../network-fixtures.ts";
 

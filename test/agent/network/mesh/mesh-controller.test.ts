@@ -2,12 +2,12 @@
 // more often than its mesh.
 
 import { expect, test } from "vitest";
-import type { MeshNode, MeshRoutes } from "#core/model/network/routes.ts";
 import type { NodeAssignment } from "#core/model/assignments.ts";
-import { MeshController } from "#workers/agent/network/mesh/mesh-controller.ts";
-import { NODE } from "../../agent-world.ts";
+import type { MeshNode, MeshRoutes } from "#core/model/network/routes.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
+import { MeshController } from "#workers/agent/network/mesh/mesh-controller.ts";
+import { NODE } from "../../agent-world.ts";
 
 /** This mesh does not include the node itself, so the tests change nothing on this machine. */
 const MESH: MeshRoutes = {

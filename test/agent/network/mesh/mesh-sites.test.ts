@@ -2,16 +2,16 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { isMissedLink, nextHopOf } from "#core/mesh/paths.ts";
 import { asId } from "#core/base/ids.ts";
+import { isMissedLink, nextHopOf } from "#core/mesh/paths.ts";
 import type { MeshNode, MeshRoutes } from "#core/model/network/routes.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
 import { MeshController } from "#workers/agent/network/mesh/mesh-controller.ts";
 import { type MeshPlan, planMesh, renderWireguardConfig } from "#workers/agent/network/mesh/plan-mesh.ts";
 import { parseRoutes } from "#workers/agent/network/mesh/read-state.ts";
 import { EndpointResolver } from "#workers/agent/network/mesh/underlay.ts";
 import { NetworkStages } from "#workers/agent/network/network-driver.ts";
-import { FakeClock } from "#test/fakes/fake-clock.ts";
-import { silentLog } from "#test/fakes/silent-log.ts";
 import { meshNode, meshWithSites } from "../network-fixtures.ts";
 
 function planOf(nodeId: string, mesh = meshWithSites()): MeshPlan {

@@ -4,10 +4,10 @@ import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import type { BackupOperationDeps } from "#workers/agent/volumes/backup/backup-host.ts";
 import { withHooks } from "#workers/agent/volumes/backup/hooks.ts";
 import { takeTurn } from "#workers/agent/volumes/base/container-turns.ts";
-import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 function backupWithHook(state: string) {
   const clock = new FakeClock();

@@ -3,16 +3,16 @@
 
 import fc from "fast-check";
 import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
-import { createVolumeClient, type VolumeClientInput } from "#coordinator/volumes/clients/volume-client.ts";
 import { runToCompletion } from "#coordinator/agent-client/volume-operations.ts";
+import { createVolumeClient, type VolumeClientInput } from "#coordinator/volumes/clients/volume-client.ts";
 import type { Volume } from "#core/model/records.ts";
 import { createSystemClock } from "#system/clock.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
+import type { OperationContext } from "#workers/agent/volumes/base/operation.ts";
+import { readProgramOutput } from "#workers/agent/volumes/base/program.ts";
 import { withMoment } from "#workers/agent/volumes/moment/capture.ts";
 import { heldViewOf } from "#workers/agent/volumes/moment/held-moments.ts";
 import { createWorkFolder, removeLeftoverCopies } from "#workers/agent/volumes/moment/work-folder.ts";
-import type { OperationContext } from "#workers/agent/volumes/base/operation.ts";
-import { readProgramOutput } from "#workers/agent/volumes/base/program.ts";
-import { silentLog } from "#test/fakes/silent-log.ts";
 import { LocalNode, localTransports } from "../local-node.ts";
 import { CHANGES, DESCRIBE_CONTENTS, FILL } from "../sample-files.ts";
 

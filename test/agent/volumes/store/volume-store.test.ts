@@ -8,10 +8,10 @@ import type { VolumeAssignment } from "#core/model/assignments.ts";
 import { type DataHistory, type Lineage, nextLineage } from "#core/model/volumes/data-history.ts";
 import type { ActivateRequest } from "#core/protocol/volume-store-calls.ts";
 import type { EngineVolume } from "#ports/engine-volumes.ts";
+import { VolumeNode } from "#test/fakes/volume-node.ts";
 import { mustKeepReplica } from "#workers/agent/volumes/store/history-rules.ts";
 import { createVolumeDisk } from "#workers/agent/volumes/store/volume-disk.ts";
 import { VolumeStore } from "#workers/agent/volumes/store/volume-store.ts";
-import { VolumeNode } from "#test/fakes/volume-node.ts";
 import { LocalNode } from "../local-node.ts";
 
 const FIRST = nextLineage("g1");

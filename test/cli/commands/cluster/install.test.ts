@@ -3,8 +3,8 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { mergeFlags } from "#cli/operations/install/up-flags.ts";
 import { parseServiceOptions, renderOptions, renderUnit } from "#cli/operations/install/unit.ts";
+import { mergeFlags } from "#cli/operations/install/up-flags.ts";
 
 const UNIT = renderUnit("/usr/local/bin/davit");
 

@@ -11,8 +11,8 @@ import { openStore, replaceStoreData } from "#store/open.ts";
 import { packBackup } from "#store/pack-backup.ts";
 import { createHasher } from "#system/hasher.ts";
 import { createSystemRandom } from "#system/random.ts";
-import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { serve } from "#test/api/serving.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { Harness, type HarnessOptions } from "../../harness.ts";
 
 const clock = new FakeClock();

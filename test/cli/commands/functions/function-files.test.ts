@@ -6,11 +6,11 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, truncateSync
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { prepareFunction } from "#function-build/prepare.ts";
+import type { FileRequest } from "#compose/x-davit/function-files.ts";
 import { bundleFunction } from "#function-build/bundle.ts";
 import { bundleWithFiles } from "#function-build/files-bundle.ts";
 import { collectFiles, projectRootOf } from "#function-build/files.ts";
-import type { FileRequest } from "#compose/x-davit/function-files.ts";
+import { prepareFunction } from "#function-build/prepare.ts";
 import { serve } from "#test/api/serving.ts";
 import { Harness } from "../../harness.ts";
 

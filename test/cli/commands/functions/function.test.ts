@@ -7,11 +7,11 @@ import { dirname, join } from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { prepareArguments } from "#cli/arguments/arguments.ts";
-import { bundleFunction } from "#function-build/bundle.ts";
 import { resolveFunctionName } from "#cli/commands/functions/flags.ts";
 import { loadFunction } from "#cli/commands/functions/load.ts";
-import { shiftMappings } from "#function-build/portable.ts";
 import { MAX_BUNDLE_BYTES } from "#core/model/functions/function.ts";
+import { bundleFunction } from "#function-build/bundle.ts";
+import { shiftMappings } from "#function-build/portable.ts";
 import { Harness } from "../../harness.ts";
 
 const HELLO = 'export default {\n  fetch: () => new Response("héllo"),\n};\n';

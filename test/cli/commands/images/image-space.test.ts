@@ -1,5 +1,7 @@
 // Tests which stored images give way when a push finds no room, and what the commands then say.
 
+import { writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { imagesToKeep } from "#core/commands/images/image-space.ts";
 import { UPLOAD_RESERVE_BYTES } from "#core/model/services/image.ts";
@@ -8,8 +10,6 @@ import { deploy, serve } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { classicFiles, digestOf, layerOf, tarOf } from "#test/images/archives.ts";
 import { Harness } from "../../harness.ts";
-import { writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
 
 const IMAGE_BYTES = 100_000;
 

@@ -4,7 +4,6 @@ import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { ClusterSelection } from "#cli/connection/cluster-selection.ts";
 import type { Host } from "#cli/commands/init/plan.ts";
 import {
   chooseContextName,
@@ -12,10 +11,11 @@ import {
   saveContext,
   saveHostKeys,
 } from "#cli/commands/init/user-files.ts";
+import { ClusterSelection } from "#cli/connection/cluster-selection.ts";
 import { placesForHostKeys } from "#ssh/config/resolve.ts";
+import { CLUSTER } from "#test/ssh/host-facts.ts";
 import { Harness } from "../../harness.ts";
 import { bare, node, planOf } from "./init-hosts.ts";
-import { CLUSTER } from "#test/ssh/host-facts.ts";
 
 function emptyHome(): { readonly HOME: string } {
   return { HOME: mkdtempSync(join(tmpdir(), "davit-init-")) };

@@ -1,9 +1,9 @@
 // Tests davit node check: which connections it measures, what it prints, and its exit code.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/base/ids.ts";
 import type { PeerCheckView } from "#contract/nodes/nodes.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import { serve, type Serving } from "#test/api/serving.ts";
 import { Harness } from "../../harness.ts";
 

@@ -2,8 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 import type { UpdateStrategy } from "#core/model/services/update-policy.ts";
-import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "../../harness.ts";
 
 const CANARY: UpdateStrategy = { kind: "canary", canaries: { tasks: 1 }, weight: 10 };

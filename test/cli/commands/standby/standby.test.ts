@@ -4,14 +4,14 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { isCoordinatorFile, assertNoStoppedCoordinator } from "#cli/commands/standby/host.ts";
 import { throwIfOtherMemberRuns } from "#cli/commands/cluster/other-member.ts";
+import { isCoordinatorFile, assertNoStoppedCoordinator } from "#cli/commands/standby/host.ts";
 import { checkTakeover, describeRisk, offerToConfirmDead } from "#cli/commands/standby/takeover.ts";
 import { standbyOptions } from "#cli/operations/install/unit.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
 import { prepareStandbyData } from "#coordinator/pair/hosts/standby-data.ts";
-import { writeSmallFile } from "#workers/store/member-files.ts";
 import { serve } from "#test/api/serving.ts";
+import { writeSmallFile } from "#workers/store/member-files.ts";
 import { Harness } from "../../harness.ts";
 
 async function clusterOf(count: number) {

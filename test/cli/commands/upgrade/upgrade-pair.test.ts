@@ -5,11 +5,11 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import packageJson from "../../../../package.json" with { type: "json" };
 import { DavitError } from "#core/base/errors.ts";
 import { recordForSolePrimary } from "#core/pair/pair-record.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { serve } from "#test/api/serving.ts";
+import packageJson from "../../../../package.json" with { type: "json" };
 import { CoordinatorMachine, hash, NEW_BINARY } from "../../coordinator-machine.ts";
 import { Harness } from "../../harness.ts";
 

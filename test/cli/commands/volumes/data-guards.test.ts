@@ -6,9 +6,9 @@ import type { DavitClient } from "#client/types.ts";
 import { asId } from "#core/base/ids.ts";
 import { recoveryAdvice } from "#core/volumes/data-advice.ts";
 import { confinedTo } from "#test/api/confined/set-up.ts";
+import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { Harness } from "../../harness.ts";
 import { mountLogsToo, N1, N2, serveShopWithReplacedData } from "../../served-shop.ts";
-import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 
 const REPLACED = "shop_data.replaced-1";
 

@@ -1,7 +1,7 @@
 // Defines a test fixture: the API of a cluster whose stack shop has a volume on its only node, and a way to add nodes.
 
-import { recordTransferFailure } from "#core/commands/volumes/transfer-stages.ts";
 import { asId, type NodeId } from "#core/base/ids.ts";
+import { recordTransferFailure } from "#core/commands/volumes/transfer-stages.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { deploy, serve, type Serving } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -2,14 +2,14 @@
 
 import { gzipSync } from "node:zlib";
 import { expect, test, vi } from "vitest";
-import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
+import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import { deploy, serve } from "#test/api/serving.ts";
+import { allLists, pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { tarOf } from "#test/tar-archive.ts";
 import { Harness } from "../../harness.ts";
-import { allLists, pinFrom } from "#test/fakes/pins.ts";
 import { join, serveShop } from "./one-node-shop.ts";
 
 test("volume data can be imported from plain or gzipped standard input, exported to standard output, and moved to another node", async () => {

@@ -3,14 +3,14 @@
 import { expect, test, vi } from "vitest";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
+import { recordBackup, recordRunFailure, recordWaitReason } from "#core/commands/backups/backup-results.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import type { BackupSpec, StackSpec, VolumeSpec } from "#core/model/services/service-spec.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { commandContext } from "#test/fakes/command-context.ts";
 import { deploy, serve, type Serving } from "#test/api/serving.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "../../harness.ts";
-import { recordBackup, recordRunFailure, recordWaitReason } from "#core/commands/backups/backup-results.ts";
 
 async function shop(): Promise<Serving> {
   const serving = await serve();

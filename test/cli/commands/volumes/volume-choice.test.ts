@@ -1,16 +1,16 @@
 // Tests `volume use`, and the warnings when a service gets other data than before.
 
 import { expect, test, vi } from "vitest";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { cancelTransfer, completeTransfer, nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { cancelTransfer, completeTransfer, nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
 import { deploy } from "#test/api/serving.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
+import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf, withPerReplicaVolumes } from "#test/fakes/stacks.ts";
 import { Harness } from "../../harness.ts";
 import { N1, N2, serveShop, serveShopWithReplacedData } from "../../served-shop.ts";
-import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 
 test("`volume ls` shows the date of a volume's outdated copy, and `volume use` restarts the running service on that copy", async () => {
   const { backend, client } = await serveShop();

@@ -2,10 +2,10 @@
 // never deletes such data.
 
 import { expect, test } from "vitest";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { removeExpiredPreview, withLifetime } from "#core/commands/stacks/previews.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { removeExpiredPreview, withLifetime } from "#core/commands/stacks/previews.ts";
 import { confinedTo } from "#test/api/confined/set-up.ts";
 import { deploy, serve } from "#test/api/serving.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";

@@ -3,10 +3,10 @@
 import { expect, test } from "vitest";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { deploy } from "#test/api/serving.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "../../harness.ts";
 import { N1, N2, serveShop } from "../../served-shop.ts";
-import { pinFrom } from "#test/fakes/pins.ts";
 
 test("when new volumes are waiting for a host that a restored coordinator does not know, `node confirm-dead` ends their wait", async () => {
   const { backend, client } = await serveShop();

@@ -1,10 +1,10 @@
 // Tests how `volume move` and `node drain --move-volumes` start a move, wait for it and report its failure.
 
 import { expect, test, vi } from "vitest";
-import { createOneOff, removeOneOffs } from "#core/commands/stacks/one-off.ts";
-import { beginCutover, completeTransfer, cancelTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
+import { createOneOff, removeOneOffs } from "#core/commands/stacks/one-off.ts";
+import { beginCutover, completeTransfer, cancelTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import { confinedTo } from "#test/api/confined/set-up.ts";
 import { deploy, serve } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -2,15 +2,15 @@
 
 import { expect, test } from "vitest";
 import { progressView } from "#api/views/services/progress.ts";
-import { nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
+import { nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { deploy } from "#test/api/serving.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "../../harness.ts";
 import { N1, N2, serveShop } from "../../served-shop.ts";
-import { pinFrom } from "#test/fakes/pins.ts";
 
 test("moving a volume to a node that has outdated data of it reports that this data is kept, even with --delete-previous if there is enough space", async () => {
   const { client } = await serveShop();

@@ -5,10 +5,10 @@ import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { nextLineage } from "#core/model/volumes/data-history.ts";
 import { recoveryAdvice } from "#core/volumes/data-advice.ts";
 import { deploy } from "#test/api/serving.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "../../harness.ts";
 import { N1, N2, serveShop } from "../../served-shop.ts";
-import { pinFrom } from "#test/fakes/pins.ts";
 
 test("`node drain` and `node rm` list the volumes whose second copy is on the node", async () => {
   const { backend, client, id } = await serveShop();

@@ -1,15 +1,15 @@
 // Tests which old data `volume prune` keeps, and how waiting deletions are listed.
 
-import { copyRisks } from "#core/volumes/data-risk.ts";
-import { selectForPrune } from "#core/volumes/prune-selection.ts";
 import { expect, test, vi } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { asId } from "#core/base/ids.ts";
+import { copyRisks } from "#core/volumes/data-risk.ts";
+import { selectForPrune } from "#core/volumes/prune-selection.ts";
 import { deploy } from "#test/api/serving.ts";
+import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { Harness } from "../../harness.ts";
 import { N1, N2, serveShop, SHOP } from "../../served-shop.ts";
-import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 
 test("`volume ls` lists partial data that waits for its deletion on a node that is down", async () => {
   const { backend, client } = await serveShop();

@@ -1,16 +1,16 @@
 // Tests the promotion of a second copy, and the advice for a lost volume.
 
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import { autoPromote } from "#core/commands/volumes/promote-volume-replica.ts";
 import { nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
 import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
-import { asId } from "#core/base/ids.ts";
-import { recoveryAdvice } from "#core/volumes/data-advice.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";
+import { recoveryAdvice } from "#core/volumes/data-advice.ts";
 import { deploy, serve } from "#test/api/serving.ts";
+import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { Harness } from "../../harness.ts";
 import { N1, N2, serveShop, serveShopWithReplacedData, SHOP } from "../../served-shop.ts";
-import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 
 test("without a terminal, `volume promote` promotes the volume replica without asking, and says that later writes exist only on the lost node", async () => {
   const { backend, client, id } = await serveShop();

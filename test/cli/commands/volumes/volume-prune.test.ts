@@ -1,16 +1,16 @@
 // Tests which old data `davit volume prune` deletes by itself, and which data the user must name.
 
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
+import { keepData } from "#core/commands/volumes/delayed-deletions.ts";
 import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import { recordDataDeleted } from "#core/commands/volumes/volume-deletions.ts";
 import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { asId } from "#core/base/ids.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { deploy, serve } from "#test/api/serving.ts";
 import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { Harness } from "../../harness.ts";
-import { keepData } from "#core/commands/volumes/delayed-deletions.ts";
 
 /** The volume was created on n1 and has moved to n2. */
 async function serveMovedVolume() {

@@ -1,15 +1,15 @@
 // Tests the checks and warnings of imports and restores, and which commands end a waiting one.
 
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import { autoPromote } from "#core/commands/volumes/promote-volume-replica.ts";
 import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { nextLineage } from "#core/model/volumes/data-history.ts";
-import { asId } from "#core/base/ids.ts";
-import { recoveryAdvice } from "#core/volumes/data-advice.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";
+import { recoveryAdvice } from "#core/volumes/data-advice.ts";
+import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { Harness } from "../../harness.ts";
 import { mountLogsToo, N1, N2, serveShop, serveShopWithReplacedData } from "../../served-shop.ts";
-import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 
 test("a volume import that may delete the previous data is refused on a node that has only an outdated copy of the volume", async () => {
   const { backend, client, id } = await serveShop();

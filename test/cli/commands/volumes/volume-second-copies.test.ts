@@ -3,9 +3,9 @@
 import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import { deploy, serve } from "#test/api/serving.ts";
+import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "../../harness.ts";
-import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { join, serveShop } from "./one-node-shop.ts";
 
 test("`volume ls` shows a volume replica's age, and after the primary node is lost, `volume promote` switches to the replica on confirmation", async () => {

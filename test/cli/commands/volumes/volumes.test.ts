@@ -3,9 +3,9 @@
 import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import { deploy, serve } from "#test/api/serving.ts";
+import { allLists, listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "../../harness.ts";
-import { allLists, listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { join, serveMove, serveShop } from "./one-node-shop.ts";
 
 test("`volume inspect` shows a volume's nodes and the services that mount it, and fails for an unknown volume", async () => {

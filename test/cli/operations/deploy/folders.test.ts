@@ -5,11 +5,11 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import type { DavitClient } from "#client/types.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
+import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { serve } from "#test/api/serving.ts";
 import { Harness } from "../../harness.ts";
-import type { DavitClient } from "#client/types.ts";
-import type { StackSpec } from "#core/model/services/service-spec.ts";
 
 type Project = {
   readonly folder: string;

@@ -2,17 +2,17 @@
 // which requests are held, and what follows a failure.
 
 import { describe, expect, test } from "vitest";
+import { progressView } from "#api/views/services/progress.ts";
+import { RoutePropagation } from "#api/views/services/route-propagation.ts";
 import { taskAssignment } from "#core/assignments/assignments.ts";
 import { asId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import { FreeMemory } from "#core/plan/view/free-memory.ts";
+import { buildIngressSection } from "#core/routes/ingress-routes.ts";
 import { plannedGapOf } from "#core/routes/planned-gap.ts";
 import { buildServiceSection } from "#core/routes/service-routes.ts";
-import { localProject } from "../../local-project.ts";
-import { RoutePropagation } from "#api/views/services/route-propagation.ts";
-import { progressView } from "#api/views/services/progress.ts";
-import { buildIngressSection } from "#core/routes/ingress-routes.ts";
 import { proxyConfig } from "#workers/agent/network/ingress/config/proxy-config.ts";
+import { localProject } from "../../local-project.ts";
 
 const ROUTE = { "x-davit": { ingress: [{ host: "shop.test", port: 80 }] } };
 const DATA = { ...ROUTE, volumes: ["data:/data"] };

@@ -3,8 +3,8 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { connectTo } from "#cli/connection/connect.ts";
 import { findRunSource } from "#cli/commands/services/run-source.ts";
+import { connectTo } from "#cli/connection/connect.ts";
 import { hashSources } from "#cli/operations/images/sources-hash.ts";
 import { createClient } from "#client/client.ts";
 import type { BuildSpec } from "#compose/spec/build.ts";

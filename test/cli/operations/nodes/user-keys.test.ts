@@ -9,9 +9,9 @@ import { JoinPrompts } from "#cli/operations/nodes/join-prompts.ts";
 import { UserKeys } from "#cli/operations/nodes/user-keys.ts";
 import type { JoinRequest } from "#contract/nodes/nodes.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { connectAsUser } from "#ssh/shell/user-connection.ts";
 import { DialPolicy } from "#ssh/connection/dial-policy.ts";
 import { withTemporaryKey } from "#ssh/shell/temporary-key.ts";
+import { connectAsUser } from "#ssh/shell/user-connection.ts";
 import { makeKey, startFakeHost } from "#test/ssh/fake-host.ts";
 import { Harness, type HarnessOptions } from "../../harness.ts";
 

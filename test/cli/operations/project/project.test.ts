@@ -3,8 +3,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { wakeServices } from "#core/commands/services/idle-scaling.ts";
 import { readUpOptions } from "#coordinator/base/options.ts";
+import { wakeServices } from "#core/commands/services/idle-scaling.ts";
 import { until } from "#test/api/serving.ts";
 import { Harness, type HarnessOptions } from "../../harness.ts";
 import { COMPOSE, project } from "./deployed-project.ts";

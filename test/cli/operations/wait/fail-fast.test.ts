@@ -1,8 +1,8 @@
 // Tests what a deployment prints and when it ends if a container keeps crashing, and the wording of progress lines.
 
 import { expect, test } from "vitest";
-import type { CallRoute } from "#client/types.ts";
 import { waitUnlessDetached } from "#cli/operations/wait/wait.ts";
+import type { CallRoute } from "#client/types.ts";
 import type { ProgressView } from "#contract/cluster/system.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { deploy, serve, until } from "#test/api/serving.ts";

@@ -3,11 +3,11 @@
 import { describe, expect, test } from "vitest";
 import { createClient, listIfSupported } from "#client/client.ts";
 import type { CallRoute, DavitClient } from "#client/types.ts";
-import { recordDataDeleted } from "#core/commands/volumes/volume-deletions.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { recordDataDeleted } from "#core/commands/volumes/volume-deletions.ts";
+import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { UNTIL_DONE } from "#test/fakes/world-model.ts";
-import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
 import { Harness, type HarnessOptions, renderScreen } from "../../harness.ts";
 import { progressView, taskView } from "../../views.ts";
 

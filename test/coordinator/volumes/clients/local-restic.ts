@@ -3,9 +3,9 @@
 
 import { existsSync, mkdirSync, rmSync } from "node:fs";
 import type { VolumeOperations } from "#coordinator/agent-client/volume-operations.ts";
-import { createLegacyRestic } from "#coordinator/volumes/legacy/restic-runner.ts";
 import { createRepositoryClient } from "#coordinator/volumes/clients/repository-client.ts";
 import { createResticClient, type ResticClient } from "#coordinator/volumes/clients/restic-client.ts";
+import { createLegacyRestic } from "#coordinator/volumes/legacy/restic-runner.ts";
 import type { EngineVolume, EngineVolumes, MountingContainer } from "#ports/engine-volumes.ts";
 import { createSystemClock } from "#system/clock.ts";
 import { runCaptured } from "#workers/agent/volumes/backup/backup-host.ts";

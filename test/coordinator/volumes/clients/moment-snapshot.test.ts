@@ -4,10 +4,10 @@ import { expect, test } from "vitest";
 import { createSnapshotOfMoment, type MomentRepository } from "#coordinator/volumes/clients/moment-snapshot.ts";
 import { type HoldMoment, SharedMoments } from "#coordinator/volumes/clients/shared-moments.ts";
 import { newestForeignSnapshot } from "#core/backups/foreign-snapshots.ts";
+import { settleMoment } from "#core/backups/moments.ts";
 import type { Snapshot, SnapshotResult } from "#core/model/volumes/volume-backup.ts";
 import type { SnapshotRequest } from "#core/protocol/backup-calls.ts";
 import type { MomentRequest } from "#core/protocol/moment-calls.ts";
-import { settleMoment } from "#core/backups/moments.ts";
 
 /** `attempts` says what goes wrong with each snapshot. */
 type Faults = {

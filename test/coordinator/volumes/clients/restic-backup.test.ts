@@ -3,8 +3,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { localRestic } from "./local-restic.ts";
 import { DATA, OPTIONS, useFakeRestic } from "./fake-restic.ts";
+import { localRestic } from "./local-restic.ts";
 
 const { host, restic, place, oldPlace, backUp, hasForgotten } = useFakeRestic();
 

@@ -3,9 +3,9 @@
 import { realpathSync } from "node:fs";
 import { expect, test } from "vitest";
 import type { VolumeOperations } from "#coordinator/agent-client/volume-operations.ts";
-import { createLegacyRestic } from "#coordinator/volumes/legacy/restic-runner.ts";
 import { createRepositoryClient } from "#coordinator/volumes/clients/repository-client.ts";
 import { installRestic, newestCommonFormat } from "#coordinator/volumes/clients/restic-installation.ts";
+import { createLegacyRestic } from "#coordinator/volumes/legacy/restic-runner.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { checkBackupFolder } from "#workers/agent/volumes/backup/check-folder.ts";
 import { storeRepository } from "#workers/agent/volumes/backup/remote-init.ts";

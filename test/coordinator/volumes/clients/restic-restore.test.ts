@@ -6,8 +6,8 @@ import { expect, onTestFinished, test } from "vitest";
 import { SNAPSHOT_FOLDER } from "#core/model/functions/function-files.ts";
 import { LAST_BACKUP_FILE, parseLastBackup } from "#workers/agent/volumes/base/last-backup.ts";
 import { fingerprintData } from "#workers/agent/volumes/store/previous-data.ts";
-import { localContext, localRestic } from "./local-restic.ts";
 import { DATA, OPTIONS, useFakeRestic } from "./fake-restic.ts";
+import { localContext, localRestic } from "./local-restic.ts";
 
 const { host, restic, place, backUp, targetWithForeignSnapshot } = useFakeRestic();
 

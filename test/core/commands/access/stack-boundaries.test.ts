@@ -2,12 +2,12 @@
 // the other.
 
 import { describe, expect, test } from "vitest";
-import type { Command } from "#core/commands/base/command.ts";
-import { type DeployResult, deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
-import { repositoryReadiness } from "#core/commands/backups/due-backups.ts";
 import { putSecret } from "#core/commands/access/secrets.ts";
-import { rollbackService } from "#core/commands/services/services.ts";
+import { repositoryReadiness } from "#core/commands/backups/due-backups.ts";
 import { restoreVolume } from "#core/commands/backups/volume-backups.ts";
+import type { Command } from "#core/commands/base/command.ts";
+import { rollbackService } from "#core/commands/services/services.ts";
+import { type DeployResult, deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges } from "#core/model/world.ts";

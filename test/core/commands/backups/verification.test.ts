@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import { backupRecordOf } from "#core/backups/volume-backups.ts";
-import { recordVerification, verifyOptionsOf } from "#core/commands/backups/verification.ts";
 import { asId } from "#core/base/ids.ts";
+import { recordVerification, verifyOptionsOf } from "#core/commands/backups/verification.ts";
 import type { BackupRun, VolumeBackup } from "#core/model/volumes/volume-backup.ts";
 import type { TrialStart } from "#core/protocol/verify-calls.ts";
 import { Shop } from "../shop-with-data.ts";

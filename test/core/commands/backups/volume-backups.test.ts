@@ -1,24 +1,24 @@
 // Tests volume backups: when they are due, which kind of run takes precedence, and how runs succeed or fail.
 
 import { expect, test } from "vitest";
-import { backupHooksOf } from "#core/commands/volumes/volume-settings.ts";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
-import { nextDueMs, backupReadiness, startDueBackups } from "#core/commands/backups/due-backups.ts";
-import { backUpVolume, restoreVolume, verifyBackup } from "#core/commands/backups/volume-backups.ts";
 import type { NodeId } from "#core/base/ids.ts";
-import type { BackupSpec } from "#core/model/services/service-spec.ts";
-import type { VolumeBackup } from "#core/model/volumes/volume-backup.ts";
-import type { State, World } from "#core/model/world.ts";
-import { commandContext } from "#test/fakes/command-context.ts";
-import { Shop } from "../shop-with-data.ts";
 import {
   recordRestoreStaged,
   claimRepository,
   recordBackup,
   recordRunFailure,
 } from "#core/commands/backups/backup-results.ts";
+import { nextDueMs, backupReadiness, startDueBackups } from "#core/commands/backups/due-backups.ts";
+import { backUpVolume, restoreVolume, verifyBackup } from "#core/commands/backups/volume-backups.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { backupHooksOf } from "#core/commands/volumes/volume-settings.ts";
+import type { BackupSpec } from "#core/model/services/service-spec.ts";
+import type { VolumeBackup } from "#core/model/volumes/volume-backup.ts";
+import type { State, World } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { Shop } from "../shop-with-data.ts";
 
 const HOUR_MS = 3_600_000;
 const HOURLY = { cron: "0 * * * *", timezone: "UTC" };

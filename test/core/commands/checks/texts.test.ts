@@ -2,9 +2,9 @@
 // be misinterpreted there. Invalid strings stored by an earlier release are not sent to nodes.
 
 import { describe, expect, test } from "vitest";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { findIgnoredSettings } from "#core/commands/checks/ignored-settings.ts";
 import type { DavitError } from "#core/base/errors.ts";
+import { findIgnoredSettings } from "#core/commands/checks/ignored-settings.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import type { IngressSpec } from "#core/model/network/ingress.ts";
 import { bindablePorts } from "#core/model/network/published-port.ts";
 import type { ContainerSpec, PortSpec, ServiceSpec, TaskTemplate } from "#core/model/services/service-spec.ts";

@@ -1,20 +1,20 @@
 // Tests the commands for ingress: validation of routes, conflicts between services, certificates and maintenance mode.
 
 import { describe, expect, test } from "vitest";
+import type { CommandContext } from "#core/commands/base/command.ts";
+import { findIngressConflicts, validateIngress } from "#core/commands/checks/check-ingress.ts";
 import {
   validateCertificateReferences,
   putCertificate,
   removeCertificate,
   renewCertificate,
 } from "#core/commands/network/certificates.ts";
-import { findIngressConflicts, validateIngress } from "#core/commands/checks/check-ingress.ts";
-import type { CommandContext } from "#core/commands/base/command.ts";
 import { joinDifferences, describeSpecChange } from "#core/commands/services/describe-change.ts";
+import { setMaintenance } from "#core/commands/services/maintenance.ts";
 import type { IngressSpec } from "#core/model/network/ingress.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, emptyState, type MutableState } from "#core/model/world.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";
-import { setMaintenance } from "#core/commands/services/maintenance.ts";
 
 const CONTEXT = { nowMs: 1_800_000_000_000 } as CommandContext;
 

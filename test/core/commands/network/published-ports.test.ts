@@ -2,11 +2,11 @@
 // with a clear message if it is in use.
 
 import { describe, expect, test } from "vitest";
+import type { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import { assignPublishedPorts } from "#core/commands/network/published-ports.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { publishedPortsOf } from "#core/model/network/published-port.ts";
-import type { DavitError } from "#core/base/errors.ts";
-import { asId } from "#core/base/ids.ts";
 import type { Listener } from "#core/model/records.ts";
 import type { PortSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, type MutableState } from "#core/model/world.ts";

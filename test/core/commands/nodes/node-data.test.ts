@@ -9,8 +9,8 @@ import {
   reassignVolumeData,
 } from "#core/commands/nodes/node-data.ts";
 import { applyChanges } from "#core/model/world.ts";
-import { Shop } from "../shop-with-data.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
+import { Shop } from "../shop-with-data.ts";
 
 const ADDRESS = { host: "10.0.0.99", port: 22 };
 

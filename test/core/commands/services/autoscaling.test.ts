@@ -1,14 +1,14 @@
 // Tests how deployments, limits, sleep and the commands of users treat a service that scales with its load.
 
 import { expect, test } from "vitest";
-import { applyScalingChanges } from "#core/commands/services/autoscaling.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Command } from "#core/commands/base/command.ts";
+import { applyScalingChanges } from "#core/commands/services/autoscaling.ts";
 import { scaleDownIdle, servicesToWake, wakeServices } from "#core/commands/services/idle-scaling.ts";
 import { scaleService, updateService } from "#core/commands/services/services.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { guarded } from "#core/confinement/guard.ts";
 import { currentVersion } from "#core/facts/services/current-version.ts";
-import { asId } from "#core/base/ids.ts";
 import type { Service } from "#core/model/records.ts";
 import { desiredReplicas } from "#core/model/scale.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";

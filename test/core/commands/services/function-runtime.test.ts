@@ -1,11 +1,11 @@
 // Tests functions during a cluster upgrade: which nodes run them, and when a new runtime replaces their tasks.
 
 import { expect, test } from "vitest";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { updateService } from "#core/commands/services/services.ts";
-import { syncFunctionRuntime } from "#core/commands/services/function-runtime.ts";
-import { FUNCTION_IMAGE } from "#core/model/functions/function.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { syncFunctionRuntime } from "#core/commands/services/function-runtime.ts";
+import { updateService } from "#core/commands/services/services.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { FUNCTION_IMAGE } from "#core/model/functions/function.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -1,15 +1,15 @@
 // Tests which depends_on entries a deploy rejects, and which services are restarted when a dependency gets new tasks.
 
 import { describe, expect, test } from "vitest";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { restartService, updateService } from "#core/commands/services/services.ts";
-import { DavitError } from "#core/base/errors.ts";
-import type { Dependency, ServiceSpec } from "#core/model/services/service-spec.ts";
 import { withExposedPorts } from "#core/assignments/readiness-ports.ts";
-import { JOB, template } from "#test/fakes/world-model.ts";
-import { serviceOf, type ServiceChanges, stackOf } from "#test/fakes/stacks.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { restartService, updateService } from "#core/commands/services/services.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import type { Dependency, ServiceSpec } from "#core/model/services/service-spec.ts";
 import { deploy, serve } from "#test/api/serving.ts";
 import { createTestBackend, type TestBackend } from "#test/fakes/backend.ts";
+import { serviceOf, type ServiceChanges, stackOf } from "#test/fakes/stacks.ts";
+import { JOB, template } from "#test/fakes/world-model.ts";
 
 function service(name: string, dependsOn: readonly Dependency[] = [], changes: ServiceChanges = {}): ServiceSpec {
   return { ...serviceOf("shop", name, changes), ...(dependsOn.length === 0 ? {} : { dependsOn }) };

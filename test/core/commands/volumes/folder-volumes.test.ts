@@ -3,11 +3,11 @@
 
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
-import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
-import { unclaimedVolume } from "#core/commands/backups/backup-sources.ts";
 import { asId } from "#core/base/ids.ts";
-import { encodeFolder } from "#core/model/volumes/folder-contents.ts";
+import { unclaimedVolume } from "#core/commands/backups/backup-sources.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import type { StackSpec, VolumeSpec } from "#core/model/services/service-spec.ts";
+import { encodeFolder } from "#core/model/volumes/folder-contents.ts";
 import { applyChanges, type MutableState } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";

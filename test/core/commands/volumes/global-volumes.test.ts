@@ -1,29 +1,29 @@
 // Tests a database whose volume a global service also mounts. The database must stay with its own data.
 
 import { expect, test } from "vitest";
+import { volumeView } from "#api/views/volumes/volume-views.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import { asId, type NodeId } from "#core/base/ids.ts";
+import { backupReadiness } from "#core/commands/backups/due-backups.ts";
+import { backUpVolume } from "#core/commands/backups/volume-backups.ts";
+import { reassignVolumeData } from "#core/commands/nodes/node-data.ts";
 import { scaleService } from "#core/commands/services/services.ts";
 import { deployPartOfStack, deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { backupReadiness } from "#core/commands/backups/due-backups.ts";
-import { reassignVolumeData } from "#core/commands/nodes/node-data.ts";
 import { useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
-import { volumeView } from "#api/views/volumes/volume-views.ts";
-import { volumeProblems } from "#core/problems/volumes.ts";
 import { planVolumeReplicas } from "#core/commands/volumes/volume-replicas.ts";
-import { backUpVolume } from "#core/commands/backups/volume-backups.ts";
 import { moveVolume, resolveDataSource } from "#core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
-import { asId, type NodeId } from "#core/base/ids.ts";
+import { volumeBlockReason } from "#core/facts/volumes/blocked-volumes.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, copyState, RECORD_KINDS, type State } from "#core/model/world.ts";
-import { taskAssignment } from "#core/assignments/assignments.ts";
-import { volumeBlockReason } from "#core/facts/volumes/blocked-volumes.ts";
+import { volumeProblems } from "#core/problems/volumes.ts";
 import { blockVolumesUntilReported } from "#core/restore/block-volumes.ts";
-import { type Inventory, withoutRecreatedVolumes } from "#core/volumes/inventory.ts";
 import { reconcileInventories } from "#core/volume-history/reconcile-inventories.ts";
-import { VolumeNode } from "#test/fakes/volume-node.ts";
-import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
-import { Shop } from "../shop-with-data.ts";
+import { type Inventory, withoutRecreatedVolumes } from "#core/volumes/inventory.ts";
 import { listsOf, pinFrom } from "#test/fakes/pins.ts";
+import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
+import { VolumeNode } from "#test/fakes/volume-node.ts";
+import { Shop } from "../shop-with-data.ts";
 
 const WARNING = "shop_db stays on the node with its own data";
 const database = (replicas = 1, volume = "logs") => serviceOf("shop", "db", { replicas, volume });

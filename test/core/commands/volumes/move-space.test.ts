@@ -1,12 +1,12 @@
 // Tests that a move checks at its commit which old copies it would have to delete.
 
 import { expect, test } from "vitest";
-import { unchanged } from "#core/commands/base/command.ts";
-import { withOldCopyDeleted } from "#core/commands/volumes/move-space.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
-import { Shop } from "../shop-with-data.ts";
+import { unchanged } from "#core/commands/base/command.ts";
+import { withOldCopyDeleted } from "#core/commands/volumes/move-space.ts";
 import { allLists, pinFrom } from "#test/fakes/pins.ts";
+import { Shop } from "../shop-with-data.ts";
 
 test("a move that may delete an old copy is refused if another of its volumes has one there too", () => {
   const shop = new Shop();

@@ -1,10 +1,10 @@
 // Tests the volumes of previews: another stack mounts one, or one has data from before the preview.
 
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
+import { unclaimedVolume } from "#core/commands/backups/backup-sources.ts";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { removeExpiredPreview, withLifetime } from "#core/commands/stacks/previews.ts";
-import { unclaimedVolume } from "#core/commands/backups/backup-sources.ts";
-import { asId } from "#core/base/ids.ts";
 import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { removeStaleData } from "#core/commands/volumes/volumes.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";

@@ -1,15 +1,15 @@
 // Tests that volumes which one service mounts together get the same node, even if other services use them first.
 
 import { expect, test } from "vitest";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { scaleService } from "#core/commands/services/services.ts";
-import { planEmptyStart } from "#core/commands/volumes/empty-start.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
+import { scaleService } from "#core/commands/services/services.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { planEmptyStart } from "#core/commands/volumes/empty-start.ts";
+import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
+import { allLists } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
-import { allLists } from "#test/fakes/pins.ts";
-import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 
 function withVolumes(name: string, ...volumes: readonly string[]): ServiceSpec {
   const service = serviceOf("shop", name, { replicas: 1, volume: "data" });

@@ -1,14 +1,14 @@
 // Tests the second copy of a service that mounts two volumes, when the service comes and goes.
 
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
 import { planVolumeReplicas } from "#core/commands/volumes/volume-replicas.ts";
-import { asId } from "#core/base/ids.ts";
 import { applyChanges } from "#core/model/world.ts";
+import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
-import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 
 const [N1, N2, N3] = [asId<"node">("n1"), asId<"node">("n2"), asId<"node">("n3")];
 

@@ -3,20 +3,20 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import type { Command } from "#core/commands/base/command.ts";
 import { scaleService } from "#core/commands/services/services.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { removeVolume } from "#core/commands/volumes/volumes.ts";
-import type { Command } from "#core/commands/base/command.ts";
 import type { ServiceSpec, StackSpec, VolumeSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges } from "#core/model/world.ts";
-import { taskAssignment } from "#core/assignments/assignments.ts";
 import { recordUsedCopies } from "#core/volumes/used-copies.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
+import { listsOf } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf, withPerReplicaVolumes } from "#test/fakes/stacks.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 import { anyEvent, RandomScenario } from "../../plan/random-scenario.ts";
-import { listsOf } from "#test/fakes/pins.ts";
 
 class Shop {
   readonly world = new WorldModel();

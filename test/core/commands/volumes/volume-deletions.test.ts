@@ -3,18 +3,18 @@
 
 import { describe, expect, test } from "vitest";
 import { volumeDeletionViews } from "#api/views/volumes/volume-views.ts";
-import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
-import { removeNode } from "#core/commands/nodes/nodes.ts";
-import { recordDataDeleted, recordDeletionFailure } from "#core/commands/volumes/volume-deletions.ts";
-import type { PendingDataDeletion } from "#core/model/nodes/host-leftovers.ts";
 import { reassignVolumeData } from "#core/commands/nodes/node-data.ts";
-import { applyChanges } from "#core/model/world.ts";
-import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
-import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
-import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
-import { Shop } from "../shop-with-data.ts";
-import { pinFrom } from "#test/fakes/pins.ts";
+import { removeNode } from "#core/commands/nodes/nodes.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { cancelDeletionOfLastCopy, deletionBlocker } from "#core/commands/volumes/delayed-deletions.ts";
+import { recordDataDeleted, recordDeletionFailure } from "#core/commands/volumes/volume-deletions.ts";
+import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
+import type { PendingDataDeletion } from "#core/model/nodes/host-leftovers.ts";
+import { applyChanges } from "#core/model/world.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { Shop } from "../shop-with-data.ts";
 
 const REMOVE = removeStack({ name: "shop", volumes: true });
 

@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 import { hashBytes } from "#compose-disk/read-file.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { deployPartOfStack, deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
@@ -12,7 +13,6 @@ import { applyChanges, volumeByName } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { initialState } from "#test/fakes/world-model.ts";
-import { asId } from "#core/base/ids.ts";
 
 /** The text is also the digest. */
 function stackWith(text: string, fields: object = { digest: text, isEdit: true }, names = ["web", "cron"]) {

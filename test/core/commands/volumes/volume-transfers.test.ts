@@ -2,6 +2,8 @@
 // on the target node. The source is kept until the data has arrived.
 
 import { describe, expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
+import { backupReadiness } from "#core/commands/backups/due-backups.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import {
   cancelTransfer,
@@ -10,17 +12,15 @@ import {
   completeTransfer,
   recordTransferFailure,
 } from "#core/commands/volumes/transfer-stages.ts";
-import { importVolume, moveVolume } from "#core/commands/volumes/volume-transfers.ts";
-import { backupReadiness } from "#core/commands/backups/due-backups.ts";
-import { nextReplicaAction } from "#core/commands/volumes/volume-replicas.ts";
 import { useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
+import { nextReplicaAction } from "#core/commands/volumes/volume-replicas.ts";
+import { importVolume, moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
-import { asId } from "#core/base/ids.ts";
 import type { VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { State, World } from "#core/model/world.ts";
+import { allLists } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
-import { allLists } from "#test/fakes/pins.ts";
 
 const worldOf =
   (shop: Shop) =>

@@ -1,8 +1,8 @@
 // Tests the warnings of a deployment about names that behave differently under Docker Compose.
 
 import { expect, test } from "vitest";
-import { nameWarnings } from "#core/commands/warnings/name-warnings.ts";
 import { asId } from "#core/base/ids.ts";
+import { nameWarnings } from "#core/commands/warnings/name-warnings.ts";
 import type { UserToken } from "#core/model/records.ts";
 import { emptyState } from "#core/model/world.ts";
 import { load, services, web } from "#test/compose/harness.ts";

@@ -3,10 +3,10 @@
 import { describe, expect, test } from "vitest";
 import { placementWarnings } from "#core/commands/warnings/placement-warnings.ts";
 import type { Constraint, PlacementSpec, ResourceAmounts } from "#core/model/services/service-spec.ts";
-import { WorldModel } from "#test/fakes/world-model.ts";
-import { serviceOf } from "#test/fakes/stacks.ts";
 import { deploy, serve } from "#test/api/serving.ts";
+import { serviceOf } from "#test/fakes/stacks.ts";
 import { stackOf } from "#test/fakes/stacks.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 import { placing } from "../../place/placing.ts";
 
 function world(): WorldModel {

@@ -1,8 +1,8 @@
 // Defines the in-memory cluster with job helpers that all tests of job planning use.
 
 import { expect } from "vitest";
-import type { JobRun, JobSpec } from "#core/model/services/job.ts";
 import type { Task } from "#core/model/records.ts";
+import type { JobRun, JobSpec } from "#core/model/services/job.ts";
 import type { ServiceMode } from "#core/model/services/service-spec.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 

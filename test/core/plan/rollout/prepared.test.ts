@@ -2,11 +2,11 @@
 // running task.
 
 import { describe, expect, test } from "vitest";
+import { taskAssignment } from "#core/assignments/assignments.ts";
 import { asId } from "#core/base/ids.ts";
 import type { Task } from "#core/model/records.ts";
 import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
 import { endpointStatesOf } from "#core/routes/endpoint-state.ts";
-import { taskAssignment } from "#core/assignments/assignments.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 import { one, running, three, versions } from "./rollout-fixtures.ts";
 import { GREEN } from "./trial-fixtures.ts";

@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import { rollbackService, scaleService } from "#core/commands/services/services.ts";
-import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
 import { stopService } from "#core/commands/services/stop-start.ts";
+import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
 import { VERSION_HISTORY_LIMIT } from "#core/model/records.ts";
 import { StackModel } from "#test/fakes/stack-model.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";

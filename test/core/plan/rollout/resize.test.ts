@@ -2,10 +2,10 @@
 // engine accepts them; otherwise the task is replaced.
 
 import { describe, expect, test } from "vitest";
+import { progressView } from "#api/views/services/progress.ts";
 import type { ResourceSpec, TaskTemplate } from "#core/model/services/service-spec.ts";
 import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
 import { canResize } from "#core/plan/rollout/resize.ts";
-import { progressView } from "#api/views/services/progress.ts";
 import { template, type WorldModel } from "#test/fakes/world-model.ts";
 import { expectSteadyState, nodes, replicated } from "../../place/placing.ts";
 

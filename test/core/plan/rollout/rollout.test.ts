@@ -2,11 +2,11 @@
 // changes nothing.
 
 import { describe, expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import { rollbackService } from "#core/commands/services/services.ts";
 import { applyChanges } from "#core/model/world.ts";
-import { commandContext } from "#test/fakes/command-context.ts";
-import { asId } from "#core/base/ids.ts";
 import { updateStatusOf } from "#core/plan/rollout/rollout.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 import { ON_SSD, one, running, three, versions } from "./rollout-fixtures.ts";
 

@@ -1,8 +1,8 @@
 // Tests which services run on edge nodes, and how rollouts treat sites.
 
 import { describe, expect, test } from "vitest";
-import { placementWarnings } from "#core/commands/warnings/placement-warnings.ts";
 import { asId } from "#core/base/ids.ts";
+import { placementWarnings } from "#core/commands/warnings/placement-warnings.ts";
 import { parseConstraint } from "#core/facts/nodes/constraint.ts";
 import { SHORT_OUTAGE_MS } from "#core/plan/rollout/by-site.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";

@@ -3,8 +3,8 @@
 // runtime, and a shell loop would cost five processes per request.
 
 import { spawn } from "node:child_process";
-import { createInterface } from "node:readline";
 import process from "node:process";
+import { createInterface } from "node:readline";
 import type { Lab } from "../lab.ts";
 
 /** `host` is the host name of the container that responded, or undefined if the request failed. */

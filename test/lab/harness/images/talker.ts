@@ -5,8 +5,8 @@
 import { createServer } from "node:http2";
 import { hostname } from "node:os";
 import { createServer as createTlsServer } from "node:tls";
-import { serveGrpc } from "./grpc-server.ts";
 import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
+import { serveGrpc } from "./grpc-server.ts";
 
 const version = process.env["TALKER_VERSION"] ?? "none";
 const port = Number(process.env["TALKER_PORT"] ?? "8080");

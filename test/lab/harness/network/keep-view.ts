@@ -5,17 +5,17 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { reasonOf } from "#core/base/errors.ts";
 import type { NetworkView } from "#ports/node-network.ts";
-import { DockerEngine } from "#workers/agent/engine/docker-engine.ts";
 import { createSystemClock } from "#system/clock.ts";
 import { configureLog, createLog } from "#system/log.ts";
-import { Conntrack } from "#workers/agent/network/firewall/conntrack.ts";
-import { FirewallController } from "#workers/agent/network/firewall/firewall-controller.ts";
-import { LinuxFirewallHost } from "#workers/agent/network/firewall/linux-host.ts";
-import { LinuxBridgePorts } from "#workers/agent/network/firewall/linux-bridge-ports.ts";
+import { DockerEngine } from "#workers/agent/engine/docker-engine.ts";
 import { AntiSpoofing } from "#workers/agent/network/firewall/anti-spoofing.ts";
 import { BridgeRepair } from "#workers/agent/network/firewall/bridge-repair.ts";
-import { ensureMeshKey } from "#workers/agent/network/mesh/mesh-key.ts";
+import { Conntrack } from "#workers/agent/network/firewall/conntrack.ts";
+import { FirewallController } from "#workers/agent/network/firewall/firewall-controller.ts";
+import { LinuxBridgePorts } from "#workers/agent/network/firewall/linux-bridge-ports.ts";
+import { LinuxFirewallHost } from "#workers/agent/network/firewall/linux-host.ts";
 import { MeshController } from "#workers/agent/network/mesh/mesh-controller.ts";
+import { ensureMeshKey } from "#workers/agent/network/mesh/mesh-key.ts";
 import { EndpointResolver, resolveHostName } from "#workers/agent/network/mesh/underlay.ts";
 import { runOnHost } from "#workers/agent/os/run-command.ts";
 

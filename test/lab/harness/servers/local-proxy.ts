@@ -5,8 +5,6 @@ import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { IngressSpec, TrustedProxies } from "#core/model/network/ingress.ts";
-import { parseWorkers, parseSamples } from "#workers/agent/network/ingress/parse-runtime.ts";
-import { createProxySocket, MASTER, type ProxySocket } from "#workers/agent/network/ingress/proxy-socket.ts";
 import { viewOf } from "#test/agent/network/firewall/views.ts";
 import {
   endpoint,
@@ -15,10 +13,12 @@ import {
   view,
   type IngressService,
 } from "#test/agent/network/ingress/controller-fixture.ts";
-import { waitUntil } from "../cluster.ts";
 import { isHoldBackend } from "#workers/agent/network/ingress/config/hold.ts";
-import { RunningProxy } from "#workers/agent/network/ingress/running-proxy.ts";
 import { proxyConfig } from "#workers/agent/network/ingress/config/proxy-config.ts";
+import { parseWorkers, parseSamples } from "#workers/agent/network/ingress/parse-runtime.ts";
+import { createProxySocket, MASTER, type ProxySocket } from "#workers/agent/network/ingress/proxy-socket.ts";
+import { RunningProxy } from "#workers/agent/network/ingress/running-proxy.ts";
+import { waitUntil } from "../cluster.ts";
 
 export const PROXY_ADDRESS = "127.80.0.1";
 const TASK = endpoint("127.0.0.1");

@@ -2,13 +2,13 @@
 
 import { request } from "node:https";
 import { join } from "node:path";
+import { isHoldBackend } from "#workers/agent/network/ingress/config/hold.ts";
+import { parseSamples, parseWorkers } from "#workers/agent/network/ingress/parse-runtime.ts";
+import { createProxySocket, MASTER } from "#workers/agent/network/ingress/proxy-socket.ts";
 import type { Cluster } from "../cluster.ts";
+import { pushProgram } from "../images/talker-image.ts";
 import type { Lab } from "../lab.ts";
 import { ProjectFolder } from "../project-folder.ts";
-import { pushProgram } from "../images/talker-image.ts";
-import { createProxySocket, MASTER } from "#workers/agent/network/ingress/proxy-socket.ts";
-import { parseSamples, parseWorkers } from "#workers/agent/network/ingress/parse-runtime.ts";
-import { isHoldBackend } from "#workers/agent/network/ingress/config/hold.ts";
 
 const REQUESTS_PER_SECOND = 20;
 

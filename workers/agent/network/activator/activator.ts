@@ -6,11 +6,11 @@
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { reasonOf } from "#core/base/errors.ts";
 import type { ServiceId } from "#core/base/ids.ts";
+import { gatewayOf } from "#core/model/network/subnets.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { WakeListener, NetworkView } from "#ports/node-network.ts";
 import { activeEndpoints } from "../base/balance.ts";
-import { gatewayOf } from "#core/model/network/subnets.ts";
 
 /** How long to wait for a client's first data. After that, the client is assumed to expect the server to send first. */
 const SILENT_CLIENT_WAIT_MS = 100;

@@ -3,8 +3,8 @@
 // 1998). When an endpoint is added or removed, only that endpoint's clients are reassigned. All nodes pick the same
 // endpoint for a given client address. Pure.
 
-import type { Endpoint } from "#core/model/network/routes.ts";
 import { greatestCommonDivisor } from "#core/base/gcd.ts";
+import type { Endpoint } from "#core/model/network/routes.ts";
 
 /** The number of hash buckets for client addresses. Weights are accurate to 1/128, and the map stays small. */
 const CLIENT_BUCKETS = 128;

@@ -1,7 +1,11 @@
 // Builds the network view, the input of the network controllers, from the node's task assignments and its routes (the
 // network configuration from the coordinator). Pure.
 
+import { deepEqual } from "#core/base/canonical.ts";
 import { byName, compareBy } from "#core/base/compare.ts";
+import type { TaskId } from "#core/base/ids.ts";
+import { assertNever } from "#core/base/invariant.ts";
+import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
 import type {
   CertificateRoutes,
   ChallengeRoutes,
@@ -13,10 +17,6 @@ import type {
   ServiceRoutes,
   EndpointState,
 } from "#core/model/network/routes.ts";
-import { deepEqual } from "#core/base/canonical.ts";
-import { assertNever } from "#core/base/invariant.ts";
-import type { TaskId } from "#core/base/ids.ts";
-import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
 import { MESH_SECTION_KEY } from "#core/routes/cluster-routes.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 

@@ -5,20 +5,20 @@
 import { mkdir, open, readdir, rm } from "node:fs/promises";
 import { deepEqual } from "#core/base/canonical.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import type { MeshRoutes } from "#core/model/network/routes.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { MeshRoutes } from "#core/model/network/routes.ts";
+import { gatewayOf } from "#core/model/network/subnets.ts";
 import { writeSynced } from "#disk/replace-file.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { NetworkController, NetworkView } from "#ports/node-network.ts";
 import { readIfExists } from "../../os/disk.ts";
-import { CheckSchedule } from "../base/check-schedule.ts";
-import { gatewayOf } from "#core/model/network/subnets.ts";
 import { type RunHostCommand, runOrThrow } from "../../os/run-command.ts";
+import { CheckSchedule } from "../base/check-schedule.ts";
 import { Forwarder } from "./forwarder.ts";
 import { type ResolverState, listen, type NameServer } from "./name-server.ts";
-import { Responder } from "./respond.ts";
 import { hasManagedResolvConf, renderResolvConf } from "./resolv-conf.ts";
+import { Responder } from "./respond.ts";
 import { Zone, type ZoneView } from "./zone.ts";
 
 const DNS_PORT = 53;

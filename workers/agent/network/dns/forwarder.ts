@@ -6,8 +6,8 @@ import { randomInt } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import type { Clock } from "#ports/clock.ts";
 import { ClientQuota } from "./client-quota.ts";
-import { serverFailureFor } from "./respond.ts";
 import { parseNameservers } from "./resolv-conf.ts";
+import { serverFailureFor } from "./respond.ts";
 
 /** Timeout for one server. After it, the next server is tried. */
 const SERVER_TIMEOUT_MS = 1_500;

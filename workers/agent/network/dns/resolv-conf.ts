@@ -3,10 +3,10 @@
 // decide what a short name means. Has no side effects.
 
 import { nodesInSiteOf } from "#core/mesh/paths.ts";
-import type { MeshRoutes } from "#core/model/network/routes.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { RESOLV_CONF } from "../../engine/create-body.ts";
+import type { MeshRoutes } from "#core/model/network/routes.ts";
 import { gatewayOf } from "#core/model/network/subnets.ts";
+import { RESOLV_CONF } from "../../engine/create-body.ts";
 
 /**
  * Renders a task's resolv.conf. The first nameserver is this node's resolver. The second is another resolver in its site, as

@@ -2,13 +2,13 @@
 // address and can resolve only the services that share a network with it. An endpoint is one task of a service. Its
 // `standing` field is `in` if the task is ready, `waiting` if it is not, and `out` if it is draining. Pure.
 
-import { nodesInSiteOf } from "#core/mesh/paths.ts";
-import { type Endpoint, type MeshRoutes, networksOfEndpoint, type ServiceRoutes } from "#core/model/network/routes.ts";
-import { coversHost } from "#core/model/network/ingress.ts";
 import { type Cidr, contains, parseCidr } from "#core/base/ip-address.ts";
+import { nodesInSiteOf } from "#core/mesh/paths.ts";
+import { coversHost } from "#core/model/network/ingress.ts";
+import { type Endpoint, type MeshRoutes, networksOfEndpoint, type ServiceRoutes } from "#core/model/network/routes.ts";
+import { gatewayOf } from "#core/model/network/subnets.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { startingEndpoints } from "../base/balance.ts";
-import { gatewayOf } from "#core/model/network/subnets.ts";
 
 /**
  * The sender of a query. Clients with the same `cacheScope` get the same answers. An `unknownInPool` client has an

@@ -3,12 +3,12 @@
 // bridge by its name, so it works with a bridge that the agent has created, and needs no restart.
 
 import { reasonOf } from "#core/base/errors.ts";
+import { gatewayOf } from "#core/model/network/subnets.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { EngineNetwork } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import { MTU_OPTION } from "../../engine/bridge-options.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { gatewayOf } from "#core/model/network/subnets.ts";
 import type { BridgePortHost } from "./anti-spoofing.ts";
 
 /**

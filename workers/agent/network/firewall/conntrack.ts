@@ -7,9 +7,9 @@
 // taken over the entry in between, that connection is reset. So the agent lets the entries of closed connections
 // expire, and drops the SYN-ACK of a connection attempt while it deletes the attempt's entry.
 
-import { contains, parseCidr } from "#core/base/ip-address.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { ServiceId } from "#core/base/ids.ts";
+import { contains, parseCidr } from "#core/base/ip-address.ts";
 import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import type { ConnectionCounter, NetworkView } from "#ports/node-network.ts";
 import { type CommandResult, type RunHostCommand, runOrThrow } from "../../os/run-command.ts";

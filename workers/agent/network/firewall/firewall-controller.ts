@@ -4,27 +4,27 @@
 
 import { backoffMs } from "#core/base/backoff.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import { nodesInSiteOf } from "#core/mesh/paths.ts";
 import type { MeshNode } from "#core/model/network/routes.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { NetworkController, NetworkView } from "#ports/node-network.ts";
-import { SerialQueue } from "#core/base/serial-queue.ts";
 import { BRIDGE } from "../../plan/types.ts";
+import { activeEndpoints, startingEndpoints } from "../base/balance.ts";
 import { CheckSchedule } from "../base/check-schedule.ts";
 import { VXLAN_LINK, WIREGUARD_LINK } from "../base/mesh-names.ts";
-import { activeEndpoints, startingEndpoints } from "../base/balance.ts";
+import { ANTI_SPOOFING_TABLE } from "./anti-spoofing-rules.ts";
+import type { AntiSpoofing } from "./anti-spoofing.ts";
 import type { BridgeRepair } from "./bridge-repair.ts";
 import { type Connection, type Conntrack, replyTupleOf } from "./conntrack.ts";
 import { planDockerAcceptRules, planDockerRuleRemoval } from "./docker-firewall.ts";
-import { nodeAddresses } from "./rule-inputs.ts";
 import type { FirewallHost, RuleWatcher } from "./firewall-host.ts";
 import { describeDroppingChain, describeDroppingLegacyChain } from "./forward-filter.ts";
 import { describeLinksWithoutForwarding, findTrafficLinks } from "./link-forwarding.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 import { planFirewall } from "./plan-firewall.ts";
-import { ANTI_SPOOFING_TABLE } from "./anti-spoofing-rules.ts";
-import type { AntiSpoofing } from "./anti-spoofing.ts";
+import { nodeAddresses } from "./rule-inputs.ts";
 import { renderDifference, renderRuleset, type Ruleset } from "./ruleset.ts";
 
 /**

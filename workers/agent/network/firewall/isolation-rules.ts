@@ -7,11 +7,11 @@ import { TUNNEL_PORT } from "#core/model/records.ts";
 import { PEER_IMAGE_PORT } from "#core/protocol/image-calls.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { DNS_FALLBACK_PORT } from "../dns/dns-controller.ts";
 import { PEER_MARK_BASE } from "../base/mesh-names.ts";
-import { hex, CLUSTER_LINKS, type NodeAddresses } from "./rule-inputs.ts";
+import { DNS_FALLBACK_PORT } from "../dns/dns-controller.ts";
 import { MATCH_PUBLISHED_PORT } from "./membership.ts";
 import { ACCEPTED_MARK } from "./names.ts";
+import { hex, CLUSTER_LINKS, type NodeAddresses } from "./rule-inputs.ts";
 import type { Chain } from "./ruleset.ts";
 import type { SiteRules } from "./site-rules.ts";
 

@@ -5,15 +5,15 @@
 import { readdir } from "node:fs/promises";
 import { networkInterfaces } from "node:os";
 import { reasonOf } from "#core/base/errors.ts";
+import { gatewayOf } from "#core/model/network/subnets.ts";
 import type { ContainerEngine, EngineNetwork, NetworkMember } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
-import { BRIDGE } from "../../plan/types.ts";
-import { gatewayOf } from "#core/model/network/subnets.ts";
 import type { CommandResult, RunHostCommand } from "../../os/run-command.ts";
-import { loadRules, readBridgeIndex, readKernelFile } from "./linux-host.ts";
+import { BRIDGE } from "../../plan/types.ts";
+import { ROUTE_LOCALNET_PATH, renderResolverRules } from "../dns/engine-resolver.ts";
 import type { BridgePortHost } from "./anti-spoofing.ts";
 import type { BridgeRepairHost } from "./bridge-repair.ts";
-import { ROUTE_LOCALNET_PATH, renderResolverRules } from "../dns/engine-resolver.ts";
+import { loadRules, readBridgeIndex, readKernelFile } from "./linux-host.ts";
 
 const BRIDGE_PORTS_PATH = `/sys/class/net/${BRIDGE}/brif`;
 

@@ -6,16 +6,16 @@ import { readdir, writeFile } from "node:fs/promises";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { tryRead } from "#disk/read-file.ts";
 import type { Clock } from "#ports/clock.ts";
+import { type RunHostCommand, runOrThrow } from "../../os/run-command.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../base/mesh-names.ts";
-import { type RunHostCommand, runOrThrow } from "../../os/run-command.ts";
 import { type DockerFirewall, IPTABLES_PROGRAMS, type IptablesProgram } from "./docker-firewall.ts";
-import type { NodeAddresses } from "./rule-inputs.ts";
 import type { FirewallHost, RuleWatcher } from "./firewall-host.ts";
 import { ForeignEdits, OWN_TRANSACTION_MARKER } from "./foreign-edits.ts";
 import { parseForwardChains } from "./forward-filter.ts";
-import { FIREWALL_TABLE, SERVICE_ROUTE_PROTOCOL } from "./names.ts";
 import { BRIDGE_MONITOR, KernelWatch, type Monitor, ruleMonitor } from "./kernel-watch.ts";
+import { FIREWALL_TABLE, SERVICE_ROUTE_PROTOCOL } from "./names.ts";
+import type { NodeAddresses } from "./rule-inputs.ts";
 
 const BRIDGE_FILTERING_PATH = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 /** The settings for how long the kernel keeps the conntrack entry of a connection that was closed or reset. */

@@ -4,13 +4,13 @@
 import { bindablePorts, isAnyAddress } from "#core/model/network/published-port.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { PEER_MARK_BASE, tunnelMacAddress } from "../base/mesh-names.ts";
-import { planServiceChains } from "./service-chains.ts";
-import { setElements, hex, type HostNetworkInfo, type NodeAddresses, nodeAddresses } from "./rule-inputs.ts";
 import { verdictChains, isolationChains } from "./isolation-rules.ts";
 import { planNetworkAccess } from "./membership.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 import { relayChains } from "./relay-chains.ts";
+import { setElements, hex, type HostNetworkInfo, type NodeAddresses, nodeAddresses } from "./rule-inputs.ts";
 import type { NamedSet, Ruleset } from "./ruleset.ts";
+import { planServiceChains } from "./service-chains.ts";
 import { planSiteRules } from "./site-rules.ts";
 import { natChains } from "./translation.ts";
 

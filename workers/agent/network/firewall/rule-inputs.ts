@@ -1,13 +1,13 @@
 // Derives the addresses and nftables object names that several firewall chains share. Pure.
 
 import { DavitError } from "#core/base/errors.ts";
-import type { MeshNode } from "#core/model/network/routes.ts";
 import { isIpv4, isIpv6 } from "#core/base/ip-address.ts";
+import type { MeshNode } from "#core/model/network/routes.ts";
+import { gatewayOf } from "#core/model/network/subnets.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { WIREGUARD_LINK, VXLAN_LINK } from "../base/mesh-names.ts";
-import { gatewayOf } from "#core/model/network/subnets.ts";
 import { hashOf } from "../base/balance.ts";
+import { WIREGUARD_LINK, VXLAN_LINK } from "../base/mesh-names.ts";
 
 /** The interfaces that may carry addresses from the cluster's pool. */
 export const CLUSTER_LINKS = `{ "lo", "${BRIDGE}", "${WIREGUARD_LINK}", "${VXLAN_LINK}" }`;

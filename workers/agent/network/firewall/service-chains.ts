@@ -8,12 +8,12 @@ import { bindablePorts, isAnyAddress, type PublishedPort } from "#core/model/net
 import type { Endpoint, ServiceRoutes } from "#core/model/network/routes.ts";
 import type { WakeListener, NetworkView } from "#ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
+import { type BalanceRule, balanceRules, activeEndpoints, startingEndpoints } from "../base/balance.ts";
 import { PUBLISHED_MARK } from "../base/mesh-names.ts";
 import { entryEndpoints } from "../base/site-preference.ts";
-import { type BalanceRule, balanceRules, activeEndpoints, startingEndpoints } from "../base/balance.ts";
-import { hex, networkSetName, objectName, setElements } from "./rule-inputs.ts";
 import { callerSetName } from "./membership.ts";
 import { ACTIVITY_MARK } from "./names.ts";
+import { hex, networkSetName, objectName, setElements } from "./rule-inputs.ts";
 import type { Chain, NamedSet } from "./ruleset.ts";
 
 export type ServiceChains = {

@@ -2,8 +2,8 @@
 // connections only from its tasks, under the usual network rules, and to the port for measurements. WireGuard ensures
 // that its packets have its own source addresses, also through the relay. Pure.
 
-import { TUNNEL_PORT } from "#core/model/records.ts";
 import type { MeshNode, ServiceRoutes } from "#core/model/network/routes.ts";
+import { TUNNEL_PORT } from "#core/model/records.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { PUBLISHED_MARK, VXLAN_LINK, WIREGUARD_LINK, ECHO_PORT } from "../base/mesh-names.ts";
 import { EDGE_TUNNEL_MARK } from "./names.ts";

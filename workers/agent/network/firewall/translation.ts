@@ -5,9 +5,9 @@
 
 import { BRIDGE } from "../../plan/types.ts";
 import { WIREGUARD_LINK, PEER_MASK, PUBLISHED_MARK, VXLAN_LINK, tunnelMacAddress } from "../base/mesh-names.ts";
-import { PUBLISHED_PORT_RULES, SERVICE_ADDRESS_RULE } from "./service-chains.ts";
 import { hex, CLUSTER_LINKS, type NodeAddresses } from "./rule-inputs.ts";
 import type { Chain } from "./ruleset.ts";
+import { PUBLISHED_PORT_RULES, SERVICE_ADDRESS_RULE } from "./service-chains.ts";
 import type { SiteRules } from "./site-rules.ts";
 
 /** Matches connections that entered the cluster through a published port of this node. */

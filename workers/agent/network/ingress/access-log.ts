@@ -4,8 +4,8 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
-import { INGRESS_UNIT } from "./proxy-unit.ts";
 import { UNANSWERED_STATUS } from "./config/render-second-pass.ts";
+import { INGRESS_UNIT } from "./proxy-unit.ts";
 
 /** One request. */
 export type AccessLine = {

@@ -1,15 +1,15 @@
 // Validates the proxy's configuration and tracks the routes and certificates that HAProxy rejects. A rejected item is
 // left out until it changes, so the others keep working.
 
-import { REJECTED_BY_PROXY } from "#core/facts/services/legacy-texts.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { REJECTED_BY_PROXY } from "#core/facts/services/legacy-texts.ts";
 import type { Log } from "#ports/log.ts";
 import { findConfigErrorSource } from "./config-errors.ts";
+import type { ProxyRoute } from "./config/proxy-config.ts";
+import { CONFIG_FILE, type IngressPaths } from "./config/render-config.ts";
 import type { IngressFiles } from "./ingress-files.ts";
 import type { ProxyUnit } from "./proxy-unit.ts";
-import { CONFIG_FILE, type IngressPaths } from "./config/render-config.ts";
 import type { ServableConfig, SyncTarget } from "./running-proxy.ts";
-import type { ProxyRoute } from "./config/proxy-config.ts";
 
 export type ProxyConfigValidatorContext = {
   readonly paths: IngressPaths;

@@ -7,11 +7,11 @@ import type { Log } from "#ports/log.ts";
 import { readIpv6Addresses } from "../../host/ipv6-addresses.ts";
 import { cgroupOf, createPortOwnerLookup, readListeners } from "../../host/listening.ts";
 import type { RunHostCommand } from "../../os/run-command.ts";
-import { createIngressFiles } from "./ingress-files.ts";
+import type { IngressPaths } from "./config/render-config.ts";
 import { IngressController } from "./ingress-controller.ts";
+import { createIngressFiles } from "./ingress-files.ts";
 import { createProxySocket } from "./proxy-socket.ts";
 import { ProxyUnit, UNIT_DIRECTORY } from "./proxy-unit.ts";
-import type { IngressPaths } from "./config/render-config.ts";
 
 /** `stateDir` is the agent's state directory. */
 export function createIngress(deps: {

@@ -3,24 +3,22 @@
 // problem with one route, one certificate or the host's ports is reported and blocks nothing else. HAProxy cannot add
 // backends at run time, so routes get their backends from a pool that includes spare backends.
 
-import { WAITS_FOR_RELOAD } from "#core/facts/services/legacy-texts.ts";
-import type { Clock, Timer } from "#ports/clock.ts";
-import type { Log } from "#ports/log.ts";
-import type { ServiceId } from "#core/base/ids.ts";
-import type { ServiceRoutes } from "#core/model/network/routes.ts";
-import type { NetworkController, NetworkView } from "#ports/node-network.ts";
 import { deepEqual } from "#core/base/canonical.ts";
 import { reasonOf } from "#core/base/errors.ts";
-import { needsReload, routeKey, type TrustedProxies } from "#core/model/network/ingress.ts";
-import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
+import type { ServiceId } from "#core/base/ids.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
-import { DASHBOARD_BACKEND, isDashboardRoute, backendNamesByRoute } from "./config/dashboard-backend.ts";
-import { IdleConnectionCloser } from "./idle-connections.ts";
-import type { IngressFiles } from "./ingress-files.ts";
+import { WAITS_FOR_RELOAD } from "#core/facts/services/legacy-texts.ts";
+import { needsReload, routeKey, type TrustedProxies } from "#core/model/network/ingress.ts";
+import type { ServiceRoutes } from "#core/model/network/routes.ts";
+import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { NetworkController, NetworkView } from "#ports/node-network.ts";
+import { ProxyConfigValidator } from "./config-validator.ts";
 import { EMPTY_POOL, type BackendPool, planBackendPool } from "./config/backend-pool.ts";
+import { DASHBOARD_BACKEND, isDashboardRoute, backendNamesByRoute } from "./config/dashboard-backend.ts";
 import { challengesMap, healthMap, renderMap, routesMap } from "./config/maps.ts";
-import type { ProxySocket } from "./proxy-socket.ts";
-import type { ProxyUnit } from "./proxy-unit.ts";
+import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./config/proxy-config.ts";
 import { backendInput, DEFAULT_BACKEND_INPUT } from "./config/render-backend.ts";
 import {
   backendSignature,
@@ -34,9 +32,13 @@ import {
   renderConfig,
   ROUTES_MAP,
 } from "./config/render-config.ts";
-import { TrafficCounters } from "./traffic-counters.ts";
+import { HoldTimes } from "./hold-times.ts";
+import { IdleConnectionCloser } from "./idle-connections.ts";
+import type { IngressFiles } from "./ingress-files.ts";
 import type { BackendSample, Workers } from "./parse-runtime.ts";
-import { ProxyConfigValidator } from "./config-validator.ts";
+import { decidePorts, describeHolders, type PortHolder, PROXY_PORTS } from "./port-claim.ts";
+import type { ProxySocket } from "./proxy-socket.ts";
+import type { ProxyUnit } from "./proxy-unit.ts";
 import {
   type AvailableCertificate,
   RunningProxy,
@@ -44,9 +46,7 @@ import {
   type SyncResult,
   type SyncTarget,
 } from "./running-proxy.ts";
-import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./config/proxy-config.ts";
-import { decidePorts, describeHolders, type PortHolder, PROXY_PORTS } from "./port-claim.ts";
-import { HoldTimes } from "./hold-times.ts";
+import { TrafficCounters } from "./traffic-counters.ts";
 
 /**
  * A reload leaves a process behind for as long as it has connections, so reloads are limited. A node earns one in each

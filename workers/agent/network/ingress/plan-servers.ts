@@ -2,11 +2,11 @@
 // servers are enabled before old servers are disabled, and a disabled server finishes its open requests. Pure.
 
 import { DASHBOARD_BACKEND } from "./config/dashboard-backend.ts";
+import { isHoldBackend, routeBackendOf } from "./config/hold.ts";
+import type { ProxyServer } from "./config/proxy-config.ts";
 import { HTTPS_BACKEND } from "./config/render-config.ts";
 import { SECOND_PASS_BACKENDS } from "./config/render-second-pass.ts";
 import type { Connections, RunningServers, ServerSlot } from "./parse-runtime.ts";
-import type { ProxyServer } from "./config/proxy-config.ts";
-import { isHoldBackend, routeBackendOf } from "./config/hold.ts";
 
 /** The backends whose server is a Unix socket and never changes. HAProxy 2.4.0 also lists its own, MASTER. */
 const FIXED_BACKENDS: ReadonlySet<string> = new Set([

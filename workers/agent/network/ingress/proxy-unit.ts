@@ -4,9 +4,9 @@
 import { rm } from "node:fs/promises";
 import { DavitError } from "#core/base/errors.ts";
 import { type RunHostCommand, runOrThrow } from "../../os/run-command.ts";
+import { CONFIG_FILE, HEALTH_MAP, type IngressPaths } from "./config/render-config.ts";
 import { closePorts, openPorts } from "./host-firewall.ts";
 import type { IngressFiles } from "./ingress-files.ts";
-import { CONFIG_FILE, HEALTH_MAP, type IngressPaths } from "./config/render-config.ts";
 
 export const INGRESS_UNIT = "davit-ingress.service";
 export const UNIT_DIRECTORY = "/etc/systemd/system";

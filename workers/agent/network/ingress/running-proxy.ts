@@ -7,8 +7,7 @@ import type { ServiceId } from "#core/base/ids.ts";
 import type { BackendPool } from "./config/backend-pool.ts";
 import { backendNamesByRoute } from "./config/dashboard-backend.ts";
 import { backendOfMapValue, challengesMap, healthMap, type ProxyMap, routesMap } from "./config/maps.ts";
-import { planServers, planIdleClose, planDeregistration, type ServerCommands, planHolds } from "./plan-servers.ts";
-import { MASTER, type ProxySocket } from "./proxy-socket.ts";
+import type { ProxyConfig, ProxyCertificate, ProxyRoute, ProxyServer } from "./config/proxy-config.ts";
 import { CERTIFICATE_LIST, CHALLENGES_MAP, HEALTH_MAP, type IngressPaths, ROUTES_MAP } from "./config/render-config.ts";
 import {
   type BackendSample,
@@ -23,7 +22,8 @@ import {
   type RunningServers,
   type Workers,
 } from "./parse-runtime.ts";
-import type { ProxyConfig, ProxyCertificate, ProxyRoute, ProxyServer } from "./config/proxy-config.ts";
+import { planServers, planIdleClose, planDeregistration, type ServerCommands, planHolds } from "./plan-servers.ts";
+import { MASTER, type ProxySocket } from "./proxy-socket.ts";
 
 /** Maximum payload of one command. HAProxy reads a command and its payload into one 16 KiB buffer. */
 const MAX_PAYLOAD_BYTES = 12_000;

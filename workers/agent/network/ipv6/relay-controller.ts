@@ -7,8 +7,8 @@ import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { NetworkController, NetworkView } from "#ports/node-network.ts";
 import type { Ipv6Address } from "../../host/ipv6-addresses.ts";
-import { KernelWatch } from "../firewall/kernel-watch.ts";
 import { portName, relayedPorts } from "../base/ipv6-relay-plan.ts";
+import { KernelWatch } from "../firewall/kernel-watch.ts";
 import { TcpRelay } from "./tcp-relay.ts";
 import { UdpRelay } from "./udp-relay.ts";
 

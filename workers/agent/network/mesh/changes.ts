@@ -3,7 +3,6 @@
 // the whole mesh. The mesh's systemd unit uses those commands to start the mesh without the agent. Pure.
 
 import { TUNNEL_PORT } from "#core/model/records.ts";
-import { SILENT_AFTER_SECONDS } from "./gateway-links.ts";
 import {
   FIRST_RULE_PRIORITY,
   LAST_RULE_PRIORITY,
@@ -12,6 +11,7 @@ import {
   VXLAN_ID,
   VXLAN_LINK,
 } from "../base/mesh-names.ts";
+import { SILENT_AFTER_SECONDS } from "./gateway-links.ts";
 import type { MeshPlan, WireguardPeer } from "./plan-mesh.ts";
 import type { LinkState, MeshState, WireguardState } from "./read-state.ts";
 

@@ -4,8 +4,8 @@
 // changes to the host's interfaces, addresses, routes and forwarding settings.
 
 import type { Clock } from "#ports/clock.ts";
-import { KernelWatch, type Monitor } from "../firewall/kernel-watch.ts";
 import { FIRST_RULE_PRIORITY, LAST_RULE_PRIORITY, MESH_NFT_TABLE, ROUTE_PROTOCOL } from "../base/mesh-names.ts";
+import { KernelWatch, type Monitor } from "../firewall/kernel-watch.ts";
 
 export const ROUTING_DELETIONS: Monitor = {
   argv: ["ip", "-4", "monitor", "rule", "route", "link", "address", "netconf"],

@@ -6,8 +6,8 @@
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import { readIfExists } from "../../os/disk.ts";
-import { type RunHostCommand, runOrThrow } from "../../os/run-command.ts";
 import { writeIfChanged } from "../../os/files.ts";
+import { type RunHostCommand, runOrThrow } from "../../os/run-command.ts";
 import { WIREGUARD_LINK } from "../base/mesh-names.ts";
 import type { WireguardPeer } from "./plan-mesh.ts";
 import { parseWireguard, type WireguardPeerState } from "./read-state.ts";

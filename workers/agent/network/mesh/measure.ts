@@ -2,19 +2,19 @@
 // mesh (the network between nodes), measures TCP throughput, and reads the age of the last WireGuard handshake. If no
 // echo arrives, also pings the peer's host without using the mesh.
 
-import { isMissedLink, MTU_BETWEEN_SITES, pathBetween } from "#core/mesh/paths.ts";
-import { isIpv6, withoutBrackets } from "#core/base/ip-address.ts";
-import { optionalField } from "#core/base/optional-field.ts";
-import type { MeshNode, MeshRoutes } from "#core/model/network/routes.ts";
-import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
 import { readFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { DavitError } from "#core/base/errors.ts";
-import { SILENT_AFTER_SECONDS } from "./gateway-links.ts";
-import { WIREGUARD_LINK, VXLAN_LINK, ECHO_PORT } from "../base/mesh-names.ts";
-import { parseWireguard } from "./read-state.ts";
+import { isIpv6, withoutBrackets } from "#core/base/ip-address.ts";
+import { optionalField } from "#core/base/optional-field.ts";
+import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
+import { isMissedLink, MTU_BETWEEN_SITES, pathBetween } from "#core/mesh/paths.ts";
+import type { MeshNode, MeshRoutes } from "#core/model/network/routes.ts";
 import type { RunHostCommand } from "../../os/run-command.ts";
 import { trySend } from "../../os/udp-server.ts";
+import { WIREGUARD_LINK, VXLAN_LINK, ECHO_PORT } from "../base/mesh-names.ts";
+import { SILENT_AFTER_SECONDS } from "./gateway-links.ts";
+import { parseWireguard } from "./read-state.ts";
 
 const SMALL_PACKET_BYTES = 64;
 const SMALL_PACKET_COUNT = 10;

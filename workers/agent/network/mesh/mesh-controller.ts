@@ -3,19 +3,20 @@
 // setup script, with which the mesh's systemd unit can restore everything without the agent.
 
 import { readFile, rm, writeFile } from "node:fs/promises";
-import { edgeSiteOf, gatewaysFor, isMissedLink, nodesInSiteOf } from "#core/mesh/paths.ts";
-import { isIpv6 } from "#core/base/ip-address.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { deepEqual } from "#core/base/canonical.ts";
-import type { NodeStatus } from "#core/model/records.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { isIpv6 } from "#core/base/ip-address.ts";
+import { edgeSiteOf, gatewaysFor, isMissedLink, nodesInSiteOf } from "#core/mesh/paths.ts";
 import type { MeshRoutes } from "#core/model/network/routes.ts";
+import type { NodeStatus } from "#core/model/records.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { NetworkController } from "#ports/node-network.ts";
-import { CheckSchedule } from "../base/check-schedule.ts";
-import { EchoServer } from "./echo-server.ts";
-import { ensureMeshKey } from "./mesh-key.ts";
+import { readIfExists } from "../../os/disk.ts";
+import { writeIfChanged } from "../../os/files.ts";
 import { type RunHostCommand, runOrThrow } from "../../os/run-command.ts";
+import { CheckSchedule } from "../base/check-schedule.ts";
+import { WIREGUARD_LINK, MESH_NFT_TABLE } from "../base/mesh-names.ts";
 import {
   planMeshCommands,
   planMeshRemoval,
@@ -23,12 +24,11 @@ import {
   wireguardDiffersFromPlan,
   keepLearnedEndpoints,
 } from "./changes.ts";
-import { readIfExists } from "../../os/disk.ts";
 import type { MeshWatcher } from "./deletion-watch.ts";
-import { writeIfChanged } from "../../os/files.ts";
+import { EchoServer } from "./echo-server.ts";
 import { GatewayLinks } from "./gateway-links.ts";
 import { detectClone, findNetworkCards, readFirmwareId } from "./machine-record.ts";
-import { WIREGUARD_LINK, MESH_NFT_TABLE } from "../base/mesh-names.ts";
+import { ensureMeshKey } from "./mesh-key.ts";
 import { renderPacketRules } from "./packet-rules.ts";
 import { type MeshPlan, planMesh, renderWireguardConfig, type Underlay } from "./plan-mesh.ts";
 import { EMPTY_STATE, type HostState, type MeshState, readMeshState } from "./read-state.ts";

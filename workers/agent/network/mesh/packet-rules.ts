@@ -1,8 +1,8 @@
 // Renders the nftables table of the mesh (the network between nodes), which is separate from the firewall's table. The
 // mesh's table accepts tunnel packets only from other nodes, and clamps the TCP segment size to the mesh's MTU. Pure.
 
-import { TUNNEL_PORT } from "#core/model/records.ts";
 import type { MeshRoutes } from "#core/model/network/routes.ts";
+import { TUNNEL_PORT } from "#core/model/records.ts";
 import { WIREGUARD_LINK, MESH_NFT_TABLE, VXLAN_LINK } from "../base/mesh-names.ts";
 import type { Underlay } from "./plan-mesh.ts";
 

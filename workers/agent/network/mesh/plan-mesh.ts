@@ -4,7 +4,7 @@
 // encryption off, all traffic uses the tunnel directly on the hosts' network. Nodes of
 // different sites are peers only if one of them is a gateway. Pure.
 
-import { TUNNEL_PORT } from "#core/model/records.ts";
+import { isIpv6, parseCidr, renderAddress, withBrackets } from "#core/base/ip-address.ts";
 import {
   type MeshPath,
   MTU_BETWEEN_SITES,
@@ -13,7 +13,7 @@ import {
   WIREGUARD_OVERHEAD_BYTES,
 } from "#core/mesh/paths.ts";
 import type { MeshNode, MeshRoutes } from "#core/model/network/routes.ts";
-import { isIpv6, parseCidr, renderAddress, withBrackets } from "#core/base/ip-address.ts";
+import { TUNNEL_PORT } from "#core/model/records.ts";
 import {
   FIRST_RULE_PRIORITY,
   FIRST_ROUTING_TABLE,

@@ -3,8 +3,8 @@
 // caller is content with the last address. If a lookup fails, the last known address is used.
 
 import { lookup } from "node:dns/promises";
-import { gatewaysFor } from "#core/mesh/paths.ts";
 import { isIpv4, isIpv6, overlaps, withoutBrackets } from "#core/base/ip-address.ts";
+import { gatewaysFor } from "#core/mesh/paths.ts";
 import type { MeshNode, MeshRoutes } from "#core/model/network/routes.ts";
 import type { Log } from "#ports/log.ts";
 import { hasRouteTo } from "#system/has-route.ts";

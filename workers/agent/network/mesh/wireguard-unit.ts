@@ -2,8 +2,8 @@
 // work without the agent's help: it must outlive the agent, recover if wireguard-go crashes, and be ready at boot
 // before containers start. Pure.
 
-import type { MeshCommands } from "./changes.ts";
 import { WIREGUARD_LINK } from "../base/mesh-names.ts";
+import type { MeshCommands } from "./changes.ts";
 import restoreMeshScript from "./restore-mesh.sh" with { type: "text" };
 
 export const WIREGUARD_UNIT_NAME = "davit-wireguard.service";

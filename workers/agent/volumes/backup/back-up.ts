@@ -5,9 +5,10 @@
 import { constants } from "node:fs";
 import { lstat, open } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
-import { describeOutsidePaths } from "#core/facts/volumes/outside-paths.ts";
+import { describeFileError, type FileError, parseFileError } from "#core/backups/restic-errors.ts";
 import { emptyVolumeErrorMessage } from "#core/backups/volume-backups.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { describeOutsidePaths } from "#core/facts/volumes/outside-paths.ts";
 import type { SnapshotResult } from "#core/model/volumes/volume-backup.ts";
 import {
   BEFORE_SKIPPED_TAG,
@@ -16,19 +17,18 @@ import {
   type SnapshotRequest,
   VOLUME_ID_PATTERN_PREFIX,
 } from "#core/protocol/backup-calls.ts";
-import { describeFileError, type FileError, parseFileError } from "#core/backups/restic-errors.ts";
 import { describeResticFailure, formatTruncatedList, parseBackupSummary } from "#core/protocol/restic-output.ts";
 import { flushArgv, timeBeforeFlush } from "../base/flush.ts";
 import { dataPathOf } from "../base/volume-access.ts";
+import { fullPath, ignoreMissingFile, walk } from "../base/walk.ts";
+import { describeChange, forEachFile } from "../moment/file-states.ts";
+import { type HeldView, heldViewOf } from "../moment/held-moments.ts";
+import { setAsideOutdatedSqliteCopies } from "../moment/sqlite-copies.ts";
+import { findPathsOutsideVolume } from "../store/outside-paths.ts";
 import { withHooks } from "./hooks.ts";
 import { recordLastBackup, recordSnapshotId } from "./known-snapshots.ts";
 import { type Restic, resticError } from "./restic.ts";
 import { cacheSnapshotSize } from "./snapshots.ts";
-import { fullPath, ignoreMissingFile, walk } from "../base/walk.ts";
-import { findPathsOutsideVolume } from "../store/outside-paths.ts";
-import { setAsideOutdatedSqliteCopies } from "../moment/sqlite-copies.ts";
-import { describeChange, forEachFile } from "../moment/file-states.ts";
-import { type HeldView, heldViewOf } from "../moment/held-moments.ts";
 
 const EXIT_INCOMPLETE = 3;
 /** Limits how many errors are kept in memory. Any further errors count as unreadable files. */

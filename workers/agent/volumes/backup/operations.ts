@@ -5,13 +5,16 @@ import { DavitError } from "#core/base/errors.ts";
 import type { VolumeId } from "#core/base/ids.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import type { BackupOperations, ResticRequest } from "#core/protocol/backup-calls.ts";
-import type { OperationContext, VolumeOperation } from "../base/operation.ts";
 import { withOperationLock } from "../base/operation-lock.ts";
+import type { OperationContext, VolumeOperation } from "../base/operation.ts";
 import { servePeer, withPeerCommand } from "../base/peer-pipe.ts";
 import { isAtReserve as isDiskAtReserve } from "../base/space.ts";
+import { stopAtReserve } from "../base/stop-at-reserve.ts";
 import { backUp } from "./back-up.ts";
 import { runCaptured } from "./backup-host.ts";
 import { checkBackupFolder } from "./check-folder.ts";
+import { confirmSnapshot, recordConfirmedSnapshot } from "./confirm.ts";
+import { withHooks } from "./hooks.ts";
 import { createRepositoryFiles, storeRepository } from "./remote-init.ts";
 import { type Restic, withRestic } from "./restic.ts";
 import { restoreSnapshot, verifySnapshot } from "./restore.ts";
@@ -25,9 +28,6 @@ import {
   markIncomplete,
   measureSnapshot,
 } from "./snapshots.ts";
-import { stopAtReserve } from "../base/stop-at-reserve.ts";
-import { confirmSnapshot, recordConfirmedSnapshot } from "./confirm.ts";
-import { withHooks } from "./hooks.ts";
 
 const SFTP_SERVER_FOLDERS = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh", "/usr/libexec"];
 

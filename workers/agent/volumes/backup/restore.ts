@@ -11,16 +11,16 @@ import type { RestoreRequest } from "#core/protocol/backup-calls.ts";
 import { formatTruncatedList } from "#core/protocol/restic-output.ts";
 import type { VerifyOptions, VerifyResult } from "#core/protocol/verify-calls.ts";
 import { checkNoUnmanagedContainers } from "../base/check-containers.ts";
-import { checkIsPlainFolder } from "../base/plain-folder.ts";
 import { CLOCK_TICK_MS } from "../base/flush.ts";
-import { checkDeletable, deletePreviousData } from "../store/previous-data.ts";
+import { checkIsPlainFolder } from "../base/plain-folder.ts";
 import { availableSpace, usedSpace } from "../base/space.ts";
 import { createStaging, discardStaging } from "../base/staging.ts";
 import { dataPathOf } from "../base/volume-access.ts";
+import { walk } from "../base/walk.ts";
+import { applySqliteCopies } from "../moment/sqlite-copies.ts";
+import { checkDeletable, deletePreviousData } from "../store/previous-data.ts";
 import { findDifferences } from "./compare.ts";
 import { type Restic, resticError } from "./restic.ts";
-import { applySqliteCopies } from "../moment/sqlite-copies.ts";
-import { walk } from "../base/walk.ts";
 
 /** restic 0.15 is the first version that can restore the holes of sparse files. */
 const FIRST_MINOR_VERSION_WITH_SPARSE = 15;

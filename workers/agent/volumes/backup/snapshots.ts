@@ -7,8 +7,8 @@ import { join } from "node:path";
 import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 import { INCOMPLETE_TAG, type Retention } from "#core/protocol/backup-calls.ts";
 import { parseExpiredSnapshots, parseLastJsonLine, parseSnapshots } from "#core/protocol/restic-output.ts";
-import { type Restic, resticError } from "./restic.ts";
 import { ignoreMissingFile } from "../base/walk.ts";
+import { type Restic, resticError } from "./restic.ts";
 
 const MAX_CACHED_SIZES = 2_000;
 /** `restic forget --prune` is slow, so it runs only once a week. */

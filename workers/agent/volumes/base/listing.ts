@@ -3,8 +3,8 @@
 
 import { createHash } from "node:crypto";
 import { mkdir, rm } from "node:fs/promises";
-import { runProgramOrThrow, programError, runProgram } from "./program.ts";
 import { isHarmlessFileError } from "./file-errors.ts";
+import { runProgramOrThrow, programError, runProgram } from "./program.ts";
 
 /**
  * The `find -printf` format of a listing's records. The inode number and ctime reveal a change even if the size and

@@ -2,8 +2,8 @@
 // by replacing its folder with a link. Such files belong to the host, and may be in use elsewhere.
 
 import { lstat, readFile, realpath } from "node:fs/promises";
-import { findMountInFolder, MOUNT_TABLE_PATH } from "#core/facts/volumes/volume-mounts.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { findMountInFolder, MOUNT_TABLE_PATH } from "#core/facts/volumes/volume-mounts.ts";
 import { type EngineVolume, isInDockerFolder } from "#ports/engine-volumes.ts";
 import { ignoreMissingFile } from "./walk.ts";
 

@@ -10,11 +10,11 @@ import { open, readdir, rename, rm, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
 import { DavitError } from "#core/base/errors.ts";
 import type { ScanResult, CopyNames } from "#core/protocol/volume-transfer-calls.ts";
+import { activeContainersOf } from "./check-containers.ts";
 import { flushArgv, timeBeforeFlush } from "./flush.ts";
+import { type FileRecord, listAndHashFiles, parseRecord, recordSplitter } from "./listing.ts";
 import type { VolumeOperationDeps, VolumeOperation } from "./operation.ts";
 import { runProgramOrThrow } from "./program.ts";
-import { type FileRecord, listAndHashFiles, parseRecord, recordSplitter } from "./listing.ts";
-import { activeContainersOf } from "./check-containers.ts";
 import { dataPathOf } from "./volume-access.ts";
 
 /** With less free space than this, listings go to tmpfs, so that a volume can still move off a full disk. */

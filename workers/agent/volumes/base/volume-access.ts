@@ -1,11 +1,11 @@
 // Looks up a volume's data folder and its running containers, and checks the free space for a copy.
 
 import { DavitError } from "#core/base/errors.ts";
-import type { DiskSpace } from "#core/protocol/volume-transfer-calls.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
+import type { DiskSpace } from "#core/protocol/volume-transfer-calls.ts";
+import { isInDockerFolder } from "#ports/engine-volumes.ts";
 import type { VolumeOperationDeps } from "./operation.ts";
 import { availableSpace } from "./space.ts";
-import { isInDockerFolder } from "#ports/engine-volumes.ts";
 
 export const FREE_SPACE_HINT = "free some space on that node, or use another one. davit volume prune deletes old data";
 

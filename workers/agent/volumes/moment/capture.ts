@@ -10,12 +10,11 @@ import {
   type MomentRequest,
 } from "#core/protocol/moment-calls.ts";
 import type { Clock } from "#ports/clock.ts";
-import { stopAtReserve } from "../base/stop-at-reserve.ts";
 import { flushArgv, timeBeforeFlush } from "../base/flush.ts";
 import type { OperationContext } from "../base/operation.ts";
 import { observePrograms, runProgramOrThrow } from "../base/program.ts";
 import { isAtReserve } from "../base/space.ts";
-import { pause, writersOf } from "./pause.ts";
+import { stopAtReserve } from "../base/stop-at-reserve.ts";
 import { dataPathOf } from "../base/volume-access.ts";
 import { afterAll } from "./copy-files.ts";
 import {
@@ -28,6 +27,7 @@ import {
   type PreparedVolume,
 } from "./copy-volume.ts";
 import { describePath, type FileState, listStates } from "./file-states.ts";
+import { pause, writersOf } from "./pause.ts";
 import { mountView, type VolumeView } from "./view.ts";
 import { createWorkFolder, removeFolder } from "./work-folder.ts";
 

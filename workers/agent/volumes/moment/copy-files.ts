@@ -2,10 +2,10 @@
 // reflinks, a copy shares its blocks with the original, and costs neither time nor space.
 
 import { lstat, mkdir, writeFile } from "node:fs/promises";
-import { fullPath, ignoreMissingFile } from "../base/walk.ts";
-import { programError, runProgram } from "../base/program.ts";
 import { isHarmlessFileError } from "../base/file-errors.ts";
+import { programError, runProgram } from "../base/program.ts";
 import { checkSpace } from "../base/volume-access.ts";
+import { fullPath, ignoreMissingFile } from "../base/walk.ts";
 import type { MeasuredFile } from "./choose-copies.ts";
 import { type FileState, pathInput } from "./file-states.ts";
 

@@ -4,9 +4,9 @@
 import { mkdir } from "node:fs/promises";
 import { DavitError } from "#core/base/errors.ts";
 import type { EarlierAttempts } from "#core/protocol/moment-calls.ts";
+import { isHarmlessFileError } from "../base/file-errors.ts";
 import { programError, runProgram } from "../base/program.ts";
 import { availableSpace } from "../base/space.ts";
-import { isHarmlessFileError } from "../base/file-errors.ts";
 import { allowanceAfter, chooseFiles, chooseFolders, logSegmentTest, type MeasuredFile } from "./choose-copies.ts";
 import {
   copyFiles,

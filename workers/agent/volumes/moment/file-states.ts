@@ -4,9 +4,9 @@
 
 import { createReadStream } from "node:fs";
 import { dirname } from "node:path";
-import { programError, type ProgramOptions, runProgram, runProgramOrThrow } from "../base/program.ts";
 import { isHarmlessFileError } from "../base/file-errors.ts";
 import { recordSplitter } from "../base/listing.ts";
+import { programError, type ProgramOptions, runProgram, runProgramOrThrow } from "../base/program.ts";
 
 export type FileState = {
   /** The whole record. It is equal in two listings if the file has not changed. */

@@ -4,10 +4,10 @@
 import { randomUUID } from "node:crypto";
 import { DavitError } from "#core/base/errors.ts";
 import type { MomentOutcome } from "#core/protocol/moment-calls.ts";
-import { setAsideOutdatedSqliteCopies } from "./sqlite-copies.ts";
 import type { VolumeOperation } from "../base/operation.ts";
 import { dataPathOf } from "../base/volume-access.ts";
 import { type Moment, withMoment } from "./capture.ts";
+import { setAsideOutdatedSqliteCopies } from "./sqlite-copies.ts";
 import type { VolumeView } from "./view.ts";
 
 export type HeldView = VolumeView & Omit<Moment, "views">;

@@ -3,6 +3,7 @@
 
 import { randomUUID } from "node:crypto";
 import { DavitError } from "#core/base/errors.ts";
+import type { Clock } from "#ports/clock.ts";
 import type { MountingContainer } from "#ports/engine-volumes.ts";
 import { isHolder, unitNames } from "../../host/program-names.ts";
 import { takeTurn } from "../base/container-turns.ts";
@@ -10,7 +11,6 @@ import type { OperationContext, VolumeOperation } from "../base/operation.ts";
 import { runProgramOrThrow, runProgram } from "../base/program.ts";
 import { preparePause } from "./paused-container.ts";
 import { unpause } from "./unpause.ts";
-import type { Clock } from "#ports/clock.ts";
 
 /** How long it may take to resume the containers after the limit of a pause. */
 const RESUME_GRACE_MS = 5_000;

@@ -4,10 +4,10 @@
 import { MAX_PAUSES } from "#core/backups/moments.ts";
 import type { OperationContext } from "../base/operation.ts";
 import { runProgram } from "../base/program.ts";
-import { writersOf } from "./pause.ts";
 import { dataPathOf } from "../base/volume-access.ts";
 import { startDeadline, withMoment } from "./capture.ts";
 import { describeChange } from "./file-states.ts";
+import { writersOf } from "./pause.ts";
 
 const RECENT_MINUTES = 60;
 /** The command line waits 60 s for the first byte of an export. */

@@ -5,8 +5,8 @@
 import { type FileHandle, link, mkdir, open, unlink, writeFile } from "node:fs/promises";
 import { PassThrough } from "node:stream";
 import { invariant } from "#core/base/invariant.ts";
-import { fullPath } from "../base/walk.ts";
 import { runProgramOrThrow } from "../base/program.ts";
+import { fullPath } from "../base/walk.ts";
 import { type CopiedVolume, FOLDER_ARCHIVE_OPTIONS, latestListingOf } from "./copy-volume.ts";
 import { type FileState, folderOf, forEachDifference, listStates, pathInput } from "./file-states.ts";
 import mountViewScript from "./mount-view.sh" with { type: "text" };

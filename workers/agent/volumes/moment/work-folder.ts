@@ -6,10 +6,10 @@ import { mkdir, readdir, readlink, rm, symlink } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { reasonOf } from "#core/base/errors.ts";
 import type { Log } from "#ports/log.ts";
-import { ignoreMissingFile } from "../base/walk.ts";
 import type { VolumeOperationDeps } from "../base/operation.ts";
 import { runProgram } from "../base/program.ts";
 import { listingsDirOf } from "../base/scan-changes.ts";
+import { ignoreMissingFile } from "../base/walk.ts";
 
 const NOTES = "temporary-copies";
 

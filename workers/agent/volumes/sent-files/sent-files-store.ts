@@ -1,9 +1,9 @@
 // Tells whether a task has written to the volume of a `./file` or `./folder`, and gives one that has only sent files those
 // of the task that starts. The node decides that just before the start, so it also sees what a task wrote as it stopped.
 
-import type { VolumeAssignment } from "#core/model/assignments.ts";
 import { QueuesByKey } from "#core/base/queues-by-key.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import type { VolumeAssignment } from "#core/model/assignments.ts";
 import type { CheckFilesRequest, CheckFilesResponse } from "#core/protocol/volume-store-calls.ts";
 import type { Clock } from "#ports/clock.ts";
 import { type EngineVolumes, isInDockerFolder } from "#ports/engine-volumes.ts";

@@ -3,10 +3,10 @@
 
 import type { Stats } from "node:fs";
 import { lstat } from "node:fs/promises";
-import { fullPath, ignoreMissingFile } from "../base/walk.ts";
-import { runProgramOrThrow } from "../base/program.ts";
 import { recordSplitter } from "../base/listing.ts";
+import { runProgramOrThrow } from "../base/program.ts";
 import { checkSpace } from "../base/volume-access.ts";
+import { fullPath, ignoreMissingFile } from "../base/walk.ts";
 
 /** Counts the regular files of a volume's data, and how many would be lost if other data replaced the volume's data. */
 export type DataComparison = {

@@ -4,6 +4,7 @@
 // makes it the volume's data. These rules also decide whether an activation may replace or delete the existing data.
 // Pure.
 
+import { DavitError } from "#core/base/errors.ts";
 import {
   type DataHistory,
   includesGeneration,
@@ -14,7 +15,6 @@ import {
   minUnchangedFilesOf,
   nextLineage,
 } from "#core/model/volumes/data-history.ts";
-import { DavitError } from "#core/base/errors.ts";
 import type { ActivateRequest, AssignRoleRequest } from "#core/protocol/volume-store-calls.ts";
 import type { DataComparison } from "./compare-folders.ts";
 import type { VolumeData } from "./history-files.ts";

@@ -2,15 +2,15 @@
 // and only for the data as it was when the user gave the command.
 
 import { createHash } from "node:crypto";
-import type { DataHistory } from "#core/model/volumes/data-history.ts";
 import { DavitError } from "#core/base/errors.ts";
+import type { DataHistory } from "#core/model/volumes/data-history.ts";
+import { activeContainersOf } from "../base/check-containers.ts";
 import type { OperationContext, VolumeOperationDeps } from "../base/operation.ts";
+import { checkIsPlainFolder } from "../base/plain-folder.ts";
 import { runProgram, runProgramOrThrow } from "../base/program.ts";
+import { dataPathOf } from "../base/volume-access.ts";
 import { HistoryFiles } from "./history-files.ts";
 import { createVolumeDisk } from "./volume-disk.ts";
-import { activeContainersOf } from "../base/check-containers.ts";
-import { checkIsPlainFolder } from "../base/plain-folder.ts";
-import { dataPathOf } from "../base/volume-access.ts";
 
 /** Rejects with `conflict` if a container uses the volume. */
 export async function checkUnused(host: VolumeOperationDeps, volume: string): Promise<void> {

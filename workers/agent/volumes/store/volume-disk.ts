@@ -7,8 +7,8 @@ import { ifExists } from "#disk/read-file.ts";
 import type { EngineVolume } from "#ports/engine-volumes.ts";
 import { isEmptyFolder, readIfExists, writeDurably } from "../../os/disk.ts";
 import { syncDirectory } from "../../os/write-folder.ts";
-import { walk } from "../base/walk.ts";
 import { checkIsPlainFolder } from "../base/plain-folder.ts";
+import { walk } from "../base/walk.ts";
 import type { DataComparison } from "./compare-folders.ts";
 
 /** The folder beside `_data` that holds an outdated replica until it is deleted. */

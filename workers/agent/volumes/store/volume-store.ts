@@ -2,12 +2,12 @@
 // is current. The store refuses to start tasks on outdated data. It also replaces a volume's data with staged data (new
 // data in a temporary volume), and preserves the old data. Each operation can be killed at any point and run again.
 
-import { type DataHistory, type TaskOwner, withTaskStart } from "#core/model/volumes/data-history.ts";
-import type { VolumeAssignment } from "#core/model/assignments.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { isImageVolumeName } from "#core/model/services/mounts.ts";
 import { QueuesByKey } from "#core/base/queues-by-key.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import type { VolumeAssignment } from "#core/model/assignments.ts";
+import { isImageVolumeName } from "#core/model/services/mounts.ts";
+import { type DataHistory, type TaskOwner, withTaskStart } from "#core/model/volumes/data-history.ts";
 import { parseStagingName } from "#core/model/volumes/staging-volume.ts";
 import {
   type ActivateRequest,
@@ -18,7 +18,7 @@ import {
 import type { Clock } from "#ports/clock.ts";
 import { type EngineVolume, type EngineVolumes, isInDockerFolder } from "#ports/engine-volumes.ts";
 import { activeContainersOf, checkRemovable } from "../base/check-containers.ts";
-import { findPathsOutsideVolume } from "./outside-paths.ts";
+import { LAST_BACKUP_FILE, parseLastBackup } from "../base/last-backup.ts";
 import { HistoryFiles, type VolumeData } from "./history-files.ts";
 import {
   activatedHistory,
@@ -33,7 +33,7 @@ import {
   recreatedError,
   replacedHistory,
 } from "./history-rules.ts";
-import { LAST_BACKUP_FILE, parseLastBackup } from "../base/last-backup.ts";
+import { findPathsOutsideVolume } from "./outside-paths.ts";
 import type { VolumeDisk } from "./volume-disk.ts";
 
 /** How often the last-used time is saved while a container mounts the volume. Each save syncs the disk. */

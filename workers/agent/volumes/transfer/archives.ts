@@ -2,19 +2,19 @@
 
 import { chmod, chown, stat } from "node:fs/promises";
 import { DavitError } from "#core/base/errors.ts";
-import type { DeletePreviousOptions } from "#core/protocol/volume-transfer-calls.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
+import type { DeletePreviousOptions } from "#core/protocol/volume-transfer-calls.ts";
 import { checkNoUnmanagedContainers } from "../base/check-containers.ts";
-import { checkIsPlainFolder } from "../base/plain-folder.ts";
+import { isDiskFull, isHarmlessFileError } from "../base/file-errors.ts";
 import type { OperationContext, VolumeOperation } from "../base/operation.ts";
-import { checkDeletable, checkUnused, deletePreviousData, fingerprintData } from "../store/previous-data.ts";
+import { checkIsPlainFolder } from "../base/plain-folder.ts";
 import { runProgramOrThrow, programError, runProgram } from "../base/program.ts";
 import { availableSpace, usedSpace } from "../base/space.ts";
 import { createStaging, discardStaging } from "../base/staging.ts";
-import { isDiskFull, isHarmlessFileError } from "../base/file-errors.ts";
 import { dataPathOf, isSpaceUsedUp, noSpaceError } from "../base/volume-access.ts";
-import withoutUserNamesScript from "./without-user-names.sh" with { type: "text" };
 import { readOnceAtOneMoment } from "../moment/read-once.ts";
+import { checkDeletable, checkUnused, deletePreviousData, fingerprintData } from "../store/previous-data.ts";
+import withoutUserNamesScript from "./without-user-names.sh" with { type: "text" };
 
 /**
  * The extended attributes that are copied. Those that belong to the host's security policy, such as SELinux labels, are

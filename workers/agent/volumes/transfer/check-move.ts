@@ -2,18 +2,18 @@
 // rejected move causes no outage.
 
 import { dirname } from "node:path";
-import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "#core/facts/volumes/outside-paths.ts";
 import { DavitError, isNoSpaceError, reasonOf } from "#core/base/errors.ts";
+import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "#core/facts/volumes/outside-paths.ts";
 import type { CopyNames, DiskSpace } from "#core/protocol/volume-transfer-calls.ts";
 import { isEmptyFolder } from "../../os/disk.ts";
-import { ignoreMissingFile } from "../base/walk.ts";
 import { checkNoUnmanagedContainers } from "../base/check-containers.ts";
-import { checkIsPlainFolder } from "../base/plain-folder.ts";
-import { hasValidHistoryFile } from "../store/has-history.ts";
 import type { OperationContext, VolumeOperation } from "../base/operation.ts";
+import { checkIsPlainFolder } from "../base/plain-folder.ts";
 import { availableSpace, usedSpace } from "../base/space.ts";
 import { createStaging, discardStaging } from "../base/staging.ts";
 import { checkSpace, dataPathOf, FREE_SPACE_HINT } from "../base/volume-access.ts";
+import { ignoreMissingFile } from "../base/walk.ts";
+import { hasValidHistoryFile } from "../store/has-history.ts";
 import { findPathsOutsideVolume } from "../store/outside-paths.ts";
 
 export const checkMoveSource: VolumeOperation<"checkMoveSource"> = async (context, { volume }) => {

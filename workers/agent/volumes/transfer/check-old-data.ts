@@ -4,8 +4,8 @@ import { rm, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { DavitError } from "#core/base/errors.ts";
 import { checkNoUnmanagedContainers, checkRemovable } from "../base/check-containers.ts";
-import { checkIsPlainFolder } from "../base/plain-folder.ts";
 import type { VolumeOperation } from "../base/operation.ts";
+import { checkIsPlainFolder } from "../base/plain-folder.ts";
 
 /** Enough for the histories and for Docker's record of a container. */
 const PROBE_BYTES = 256 * 1024;

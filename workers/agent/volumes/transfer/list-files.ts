@@ -11,9 +11,9 @@ import {
   MAX_LISTING_BYTES,
   type ListedFile,
 } from "#core/volumes/folder-changes.ts";
-import { ignoreMissingFile, walk, type WalkedEntry } from "../base/walk.ts";
 import type { VolumeOperation } from "../base/operation.ts";
 import { dataPathOf } from "../base/volume-access.ts";
+import { ignoreMissingFile, walk, type WalkedEntry } from "../base/walk.ts";
 
 /** Equal to no local file. A volume with more than a deployment can send has been written to anyway. */
 const UNREAD = "unread";

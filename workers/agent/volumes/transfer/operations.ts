@@ -2,19 +2,19 @@
 
 import type { TransferOperations } from "#core/protocol/volume-transfer-calls.ts";
 import { readSnapshotIds } from "../backup/known-snapshots.ts";
-import type { OperationContext, VolumeOperation } from "../base/operation.ts";
 import { withOperationLock } from "../base/operation-lock.ts";
-import { fingerprintData } from "../store/previous-data.ts";
+import type { OperationContext, VolumeOperation } from "../base/operation.ts";
+import { discardListings, saveListing, scanChanges } from "../base/scan-changes.ts";
 import { discardStaging } from "../base/staging.ts";
+import { dataPathOf } from "../base/volume-access.ts";
+import { pauseContainers, resumeContainers } from "../moment/pause.ts";
+import { fingerprintData } from "../store/previous-data.ts";
 import { exportArchive, importArchive } from "./archives.ts";
 import { checkMoveSource, checkMoveTarget } from "./check-move.ts";
 import { checkOldData } from "./check-old-data.ts";
-import { pauseContainers, resumeContainers } from "../moment/pause.ts";
+import { listFiles } from "./list-files.ts";
 import { describeCopy, prepareCopy } from "./prepare-copy.ts";
 import { receiveFiles, sendFiles } from "./rsync.ts";
-import { discardListings, saveListing, scanChanges } from "../base/scan-changes.ts";
-import { dataPathOf } from "../base/volume-access.ts";
-import { listFiles } from "./list-files.ts";
 
 /** Wraps an operation so that it holds the lock of `staging`, the temporary volume that receives the copied data. */
 function withStagingLock<Request extends { readonly staging: string }, Result>(

@@ -6,10 +6,10 @@
 import { readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import type { VolumeRequest } from "#core/protocol/volume-operations.ts";
+import { listAndHashFiles } from "../base/listing.ts";
 import type { OperationContext, VolumeOperation } from "../base/operation.ts";
 import { runProgramOrThrow } from "../base/program.ts";
 import { createStaging, discardStaging } from "../base/staging.ts";
-import { listAndHashFiles } from "../base/listing.ts";
 import { checkSpace } from "../base/volume-access.ts";
 
 /**

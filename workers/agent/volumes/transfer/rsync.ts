@@ -5,13 +5,13 @@
 import { mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import type { SendStep } from "#core/protocol/volume-transfer-calls.ts";
 import type { Timer } from "#ports/clock.ts";
+import { isDiskFull, isHarmlessFileError, isRsyncSummary } from "../base/file-errors.ts";
 import type { OperationContext, VolumeOperation } from "../base/operation.ts";
 import { servePeer, withPeerCommand } from "../base/peer-pipe.ts";
 import { runProgramOrThrow, programError, runProgram } from "../base/program.ts";
-import { COPIED_XATTRS } from "./archives.ts";
-import { isDiskFull, isHarmlessFileError, isRsyncSummary } from "../base/file-errors.ts";
 import { listingsDirOf, sendListPathOf } from "../base/scan-changes.ts";
 import { dataPathOf, isSpaceUsedUp, noSpaceError } from "../base/volume-access.ts";
+import { COPIED_XATTRS } from "./archives.ts";
 
 const RSYNC_MODULE = "staging";
 const SPACE_CHECK_INTERVAL_MS = 100;

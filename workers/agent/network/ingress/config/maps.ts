@@ -3,8 +3,8 @@
 // HTTPS), +m (maintenance), +w (requests wait), +l (access log), +t (TLS passthrough by SNI), +2 (HTTP/2 to the tasks)
 // and +z (compression). The flags part always starts with "-", even if there are no flags. Pure.
 
-import { CHALLENGE_PATH, HEALTH_PATH } from "./render-config.ts";
 import type { ProxyConfig, ProxyRoute } from "./proxy-config.ts";
+import { CHALLENGE_PATH, HEALTH_PATH } from "./render-config.ts";
 
 /** The entries of a map, sorted by key. */
 export type ProxyMap = ReadonlyMap<string, string>;

@@ -2,10 +2,10 @@
 // servers that accept new requests. Pure.
 
 import { compareBy, compareText } from "#core/base/compare.ts";
-import { certificateName, type IngressSpec, routeKey, withSupportedErrorPages } from "#core/model/network/ingress.ts";
-import type { ServiceId } from "#core/base/ids.ts";
-import type { CertificateRoutes, ChallengeRoutes } from "#core/model/network/routes.ts";
 import { greatestCommonDivisor } from "#core/base/gcd.ts";
+import type { ServiceId } from "#core/base/ids.ts";
+import { certificateName, type IngressSpec, routeKey, withSupportedErrorPages } from "#core/model/network/ingress.ts";
+import type { CertificateRoutes, ChallengeRoutes } from "#core/model/network/routes.ts";
 import type { WakeListener, NetworkView } from "#ports/node-network.ts";
 import { entryEndpoints } from "../../base/site-preference.ts";
 

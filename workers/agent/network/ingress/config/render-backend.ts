@@ -8,8 +8,8 @@ import {
   type IngressOptions,
   needsReload,
 } from "#core/model/network/ingress.ts";
-import { quoteLogFormat, quoteWord } from "./quote.ts";
 import type { ProxyRoute, ProxyServer } from "./proxy-config.ts";
+import { quoteLogFormat, quoteWord } from "./quote.ts";
 
 /**
  * The HAProxy condition that tests a flag of the request's route, such as +m for maintenance (see maps.ts). A substring

@@ -3,6 +3,9 @@
 
 import type { GlobalSettings, BackendPool } from "./backend-pool.ts";
 import { DASHBOARD_BACKEND_SECTION } from "./dashboard-backend.ts";
+import { DEFAULT_ERROR_PAGES } from "./error-pages.ts";
+import { renderHoldBackend, USE_HOLD_BACKEND, renderRelease } from "./hold.ts";
+import type { ProxyRoute } from "./proxy-config.ts";
 import {
   backendInput,
   CLIENT_ADDRESS,
@@ -17,9 +20,6 @@ import {
 } from "./render-backend.ts";
 import { renderClientHeaders, renderTrust } from "./render-client.ts";
 import { CLOSE_AFTER_RESPONSE, COUNT_REQUEST, renderBackendChoice, renderSecondPass } from "./render-second-pass.ts";
-import type { ProxyRoute } from "./proxy-config.ts";
-import { renderHoldBackend, USE_HOLD_BACKEND, renderRelease } from "./hold.ts";
-import { DEFAULT_ERROR_PAGES } from "./error-pages.ts";
 
 export type IngressPaths = {
   /**

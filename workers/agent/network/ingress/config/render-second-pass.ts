@@ -8,6 +8,7 @@
 // second pass connects many times, and the first repeats once. A request that crashes its task then reaches only two.
 
 import { DASHBOARD_BACKEND } from "./dashboard-backend.ts";
+import { IS_HELD, RELEASE_BACKEND, USE_HOLD_BACKEND } from "./hold.ts";
 import {
   COMPRESSION,
   FAILED_SOCKET,
@@ -15,7 +16,6 @@ import {
   ROUTE_HAS_FLAG,
   INTERNAL_HOP_TIMEOUT,
 } from "./render-backend.ts";
-import { IS_HELD, RELEASE_BACKEND, USE_HOLD_BACKEND } from "./hold.ts";
 
 const WRITES_BACKEND = "davit-writes";
 const BUSY_BACKEND = "davit-busy-writes";
