@@ -242,3 +242,10 @@ test("a Worker gets the vars of its Wrangler file with their types, its imports,
   const headers = { "x-forwarded-for": "203.0.113.9", "cf-connecting-ip": "198.51.100.1" };
   expect(await running.ask("/", { headers })).toBe('200 ["hello",2,"many","select 1",3,null,"203.0.113.9"]');
 });
+
+test("the log of a handler's error has the user's stack frames, and none of the runtime's", async () => {
+  const running = await start('export default { fetch() { throw new Error("no stock"); } };');
+  expect((await running.fetch()).status).toBe(500);
+  await running.untilLogged("no stock");
+  expect(running.log.match(/^ +at .*/gm)).toEqual([expect.stringContaining("index.ts")]);
+});

@@ -34,7 +34,7 @@ const CLEANUP_TIMEOUT_MS = 5_000;
  * Matches the lines to remove from an error's text: stack frames inside davit, and the code excerpt (its line numbers
  * refer to the bundle).
  */
-const INTERNAL_ERROR_LINES = /^(?: *\d+ \|.*| *\^| +at .*workers\/agent\/function\/.*)\n/gm;
+const INTERNAL_ERROR_LINES = /^(?: *\d+ \|.*| *\^| +at .*workers\/function\/.*)\n/gm;
 const SIGTERM_EXIT_CODE = 143;
 
 /** Resolves with the exit code. */
