@@ -6,10 +6,10 @@ import { findMountInVolume, MOUNT_TABLE_PATH, isPathInVolume } from "#core/facts
 import type { FilesSince } from "#core/facts/volumes/waiting-deletions.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv, lastLine } from "../base/script.ts";
-import countOldFilesScript from "../scripts/count-old-files.sh" with { type: "text" };
-import filesSinceScript from "../scripts/files-since.sh" with { type: "text" };
-import unchangedScript from "../scripts/unchanged-volumes.sh" with { type: "text" };
-import sizesScript from "../scripts/volume-sizes.sh" with { type: "text" };
+import countOldFilesScript from "./count-old-files.sh" with { type: "text" };
+import filesSinceScript from "./files-since.sh" with { type: "text" };
+import unchangedScript from "./unchanged-volumes.sh" with { type: "text" };
+import sizesScript from "./volume-sizes.sh" with { type: "text" };
 
 /**
  * Maps each volume name to the ID of the cluster that created it, or to "" if davit did not create it. Rejects with

@@ -6,8 +6,8 @@ import { STATE_BACKUP_LIMIT, STATE_BACKUPS_FOLDER } from "#core/model/cluster/st
 import type { HostCommands } from "#ports/host-shell.ts";
 import { STATE_DIR } from "../base/paths.ts";
 import { scriptArgv, withVariables, lastLine } from "../base/script.ts";
-import readScript from "../scripts/read-state-backup.sh" with { type: "text" };
-import writeScript from "../scripts/write-state-backup.sh" with { type: "text" };
+import readScript from "./read-state-backup.sh" with { type: "text" };
+import writeScript from "./write-state-backup.sh" with { type: "text" };
 
 const FOLDER = `${STATE_DIR}/${STATE_BACKUPS_FOLDER}`;
 /** The free space that must remain after writing a backup. A full disk breaks everything else on the node. */

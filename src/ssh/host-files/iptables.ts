@@ -3,7 +3,7 @@
 
 import { AGENT_UNIT_NAME, IPTABLES_SCRIPT_FILE, IPTABLES_UNIT_NAME } from "../base/paths.ts";
 import { type HostFile, withVariables } from "../base/script.ts";
-import openIptablesScript from "../scripts/open-iptables.sh" with { type: "text" };
+import openIptablesScript from "./open-iptables.sh" with { type: "text" };
 
 /** For `grep -E`: a line of `iptables -S INPUT` that refuses all remaining input. */
 export const REFUSAL_PATTERN = '^-P INPUT DROP|^-A INPUT (-m comment --comment ("[^"]*"|[^ ]*) )?-j (DROP|REJECT)( |$)';

@@ -28,7 +28,7 @@ import {
   FIREWALL_RULE_NAME,
 } from "../base/paths.ts";
 import { withVariables } from "../base/script.ts";
-import removeScript from "../scripts/remove.sh" with { type: "text" };
+import removeScript from "./remove.sh" with { type: "text" };
 
 export const REMOVAL_SCRIPT_FILE = `${AGENT_DIR}/remove`;
 export const REMOVAL_SERVICE_NAME = "davit-remove.service";

@@ -8,10 +8,10 @@ import { AGENT_BINARY, SSH_USER, USER_HOME } from "../base/paths.ts";
 import { scriptArgv, withVariables, lastLine } from "../base/script.ts";
 import type { StepOutcome } from "../base/steps.ts";
 import { REMOVAL_FIFO, REMOVAL_LOG } from "../host-files/removal.ts";
+import sshCommandScript from "../host-files/ssh-command.sh" with { type: "text" };
 import { SSH_COMMAND_FILE } from "../host-files/units.ts";
 import type { HostFacts } from "../preflight/facts.ts";
-import createUserScript from "../scripts/create-user.sh" with { type: "text" };
-import sshCommandScript from "../scripts/ssh-command.sh" with { type: "text" };
+import createUserScript from "./create-user.sh" with { type: "text" };
 
 /** The script that decides which commands the cluster's key may run, and its path on a node. */
 export const SSH_COMMAND_SCRIPT = withVariables(sshCommandScript, { AGENT_BINARY, REMOVAL_FIFO, REMOVAL_LOG });

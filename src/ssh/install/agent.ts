@@ -33,13 +33,13 @@ import {
   SESSIONS_DROP_IN,
   SSH_COMMAND_FILE,
 } from "../host-files/units.ts";
+import writeFilesScript from "../host-files/write-files.sh" with { type: "text" };
 import type { HostFacts } from "../preflight/facts.ts";
-import startAgentScript from "../scripts/start-agent.sh" with { type: "text" };
-import stopContainersScript from "../scripts/stop-containers.sh" with { type: "text" };
-import writeFilesScript from "../scripts/write-files.sh" with { type: "text" };
 import { SSH_COMMAND_SCRIPT } from "./access.ts";
 import { uploadInPieces } from "./binary-pieces.ts";
 import { type CompressibleBinary, installBinaryFrom, uploadBinary } from "./binary.ts";
+import startAgentScript from "./start-agent.sh" with { type: "text" };
+import stopContainersScript from "./stop-containers.sh" with { type: "text" };
 
 /**
  * Timeout for starting the agent. It allows for a rollback: a hung agent times out after a minute, and then the

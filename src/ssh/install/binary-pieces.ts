@@ -6,9 +6,9 @@ import { type FileHandle, open } from "node:fs/promises";
 import { DavitError } from "#core/base/errors.ts";
 import type { ExecResult, HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv, lastLine } from "../base/script.ts";
-import stageScript from "../scripts/stage-binary.sh" with { type: "text" };
-import writePieceScript from "../scripts/write-piece.sh" with { type: "text" };
 import { installBinaryFrom } from "./binary.ts";
+import stageScript from "./stage-binary.sh" with { type: "text" };
+import writePieceScript from "./write-piece.sh" with { type: "text" };
 
 /** A piece takes two or three seconds at 1 Mbit/s. Other requests to the host wait for at most one piece. */
 export const PIECE_BYTES = 512 * 1024;

@@ -6,7 +6,7 @@ import { createReadStream } from "node:fs";
 import { DavitError } from "#core/base/errors.ts";
 import type { ExecResult, HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv, lastLine } from "../base/script.ts";
-import uploadScript from "../scripts/upload-binary.sh" with { type: "text" };
+import uploadScript from "./upload-binary.sh" with { type: "text" };
 
 export type CompressedBinary = {
   /** The gzip-compressed binary. */

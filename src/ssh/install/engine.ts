@@ -12,9 +12,9 @@ import type { StepOutcome } from "../base/steps.ts";
 import { type PackageInstallation, installArgv, planEngine } from "../preflight/engine-plan.ts";
 import type { HostFacts } from "../preflight/facts.ts";
 import { planToolInstallation } from "../preflight/network-plan.ts";
-import enableLiveRestoreScript from "../scripts/enable-live-restore.sh" with { type: "text" };
-import installPackagesScript from "../scripts/install-packages.sh" with { type: "text" };
-import runDetachedScript from "../scripts/run-detached.sh" with { type: "text" };
+import enableLiveRestoreScript from "./enable-live-restore.sh" with { type: "text" };
+import installPackagesScript from "./install-packages.sh" with { type: "text" };
+import runDetachedScript from "./run-detached.sh" with { type: "text" };
 
 /** `isNew` is set if davit has installed Docker. */
 type EngineOutcome = StepOutcome<void> & { readonly isNew?: boolean };

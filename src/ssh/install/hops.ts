@@ -5,8 +5,8 @@ import { scriptArgv, lastLine } from "../base/script.ts";
 import type { StepRunner } from "../base/steps.ts";
 import type { SshTarget } from "../base/target.ts";
 import type { Connection } from "../connection/connection.ts";
-import authorizeKeyScript from "../scripts/authorize-jump-key.sh" with { type: "text" };
 import { SshHostShell } from "../shell/host-shell.ts";
+import authorizeKeyScript from "./authorize-jump-key.sh" with { type: "text" };
 
 /** A jump host, with the host key that later connections expect. */
 export type PinnedHop = SshTarget & { readonly hostKey: string };

@@ -15,6 +15,7 @@ import { dialSocket } from "../connection/dial.ts";
 import { parseNodeFile } from "../host-files/node-file.ts";
 import { openFrameStream } from "../links/frame-stream.ts";
 import { type Architecture, architectureOfHost } from "../preflight/architecture.ts";
+import { waitForCloudInit } from "../preflight/cloud-init.ts";
 import type { HostFacts } from "../preflight/facts.ts";
 import type { MeshSettings } from "../preflight/network-plan.ts";
 import { type ChosenAddress, chooseOwnAddress } from "../preflight/own-address.ts";
@@ -29,7 +30,6 @@ import {
 } from "../shell/user-connection.ts";
 import { ensureBinary, ensureAgentRunning } from "./agent.ts";
 import type { CompressibleBinary } from "./binary.ts";
-import { waitForCloudInit } from "./cloud-init.ts";
 import { authorizeKeyOnJumpHosts, type PinnedHop } from "./hops.ts";
 import { type CheckedHost, checkHost, installNode } from "./install-node.ts";
 import { cloneSourceNameOf } from "./leftovers.ts";

@@ -36,7 +36,7 @@ export async function uninstallFromHost(input: UninstallInput): Promise<readonly
     "remove",
     `uninstall davit from ${shell.target}`,
     async () => {
-      // scripts/ssh-command.sh handles this request.
+      // ssh-command.sh handles this request.
       const result = await shell.exec(["davit", "remove", mode], { timeoutMs: REMOVAL_TIMEOUT_MS });
       const outputLines = result.stdout.trim().split("\n");
       if (result.exitCode === 0 && outputLines.includes(REMOVAL_SUCCESS_LINE)) {

@@ -6,9 +6,9 @@ import { SerialQueue } from "#core/base/serial-queue.ts";
 import { scriptArgv } from "../base/script.ts";
 import type { LockedKey, UserHop } from "../config/resolve.ts";
 import { unlockKey } from "../config/unlock.ts";
-import readPassphraseScript from "../scripts/read-passphrase.sh" with { type: "text" };
 import { signWithAgent } from "./agent-protocol.ts";
 import { certificateOffers, collectOffers, type KeyOffer } from "./offers.ts";
+import readPassphraseScript from "./read-passphrase.sh" with { type: "text" };
 
 const MAX_PASSPHRASE_ATTEMPTS = 3;
 /** Only Apple's ssh-add knows the Keychain. */

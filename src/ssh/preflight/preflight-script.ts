@@ -1,4 +1,4 @@
-// Builds the preflight script, which collects facts about a host before it joins. Fills scripts/gather-facts.sh with
+// Builds the preflight script, which collects facts about a host before it joins. Fills gather-facts.sh with
 // the names and paths to check.
 
 import {
@@ -14,7 +14,7 @@ import {
 } from "../base/paths.ts";
 import { withVariables } from "../base/script.ts";
 import { REFUSAL_PATTERN } from "../host-files/iptables.ts";
-import gatherFactsScript from "../scripts/gather-facts.sh" with { type: "text" };
+import gatherFactsScript from "./gather-facts.sh" with { type: "text" };
 import { TOOL_PROGRAMS } from "./network-plan.ts";
 
 /** The kernel modules whose availability is checked. */

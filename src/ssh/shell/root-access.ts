@@ -5,8 +5,8 @@ import type { ExecResult } from "#ports/host-shell.ts";
 import type { RootAccess } from "../base/quote.ts";
 import { scriptArgv, lastLine } from "../base/script.ts";
 import type { Connection } from "../connection/connection.ts";
-import probeRootScript from "../scripts/probe-root.sh" with { type: "text" };
 import { SshHostShell } from "./host-shell.ts";
+import probeRootScript from "./probe-root.sh" with { type: "text" };
 
 export type RootAccessResult =
   | { readonly access: RootAccess }

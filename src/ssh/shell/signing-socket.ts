@@ -6,7 +6,7 @@ import { scriptArgv } from "../base/script.ts";
 import type { Connection } from "../connection/connection.ts";
 import { runUntilClosed } from "../connection/dial.ts";
 import { serveAsAgent, type SigningKey } from "../keys/agent-protocol.ts";
-import holdFolderScript from "../scripts/hold-folder.sh" with { type: "text" };
+import holdFolderScript from "./hold-folder.sh" with { type: "text" };
 
 /** Creates the socket, in a folder that must not exist yet. Rejects if the SSH server does not allow that. */
 export async function forwardSigningSocket(

@@ -6,7 +6,7 @@ import { createKeyPair } from "../base/key-pair.ts";
 import { scriptArgv } from "../base/script.ts";
 import type { Connection } from "../connection/connection.ts";
 import { runUntilClosed } from "../connection/dial.ts";
-import holdKeyScript from "../scripts/hold-key.sh" with { type: "text" };
+import holdKeyScript from "./hold-key.sh" with { type: "text" };
 
 /**
  * Calls `send` even if this machine cannot authorize the key. The coordinator then reports a wrong address or an unknown

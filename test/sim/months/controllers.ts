@@ -75,7 +75,7 @@ function certificates(cluster: Cluster, context: ControllerContext, count: Count
   });
 }
 
-/** A backup has no contents. `send` does what src/ssh/scripts/write-state-backup.sh does. */
+/** A backup has no contents. `send` does what src/ssh/host-data/write-state-backup.sh does. */
 function stateBackups(cluster: Cluster, context: ControllerContext, count: Count): Controller {
   const { queue, clock } = context;
   return new StateBackupController(context, {

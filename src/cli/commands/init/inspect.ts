@@ -13,9 +13,9 @@ import { formatKnownHostsLine, parseKnownHosts, verifyHostKey } from "#ssh/confi
 import { placesForHostKeys, type ResolveOptions, resolveRoute, resolveTarget } from "#ssh/config/resolve.ts";
 import type { Connection } from "#ssh/connection/connection.ts";
 import { socketDialer } from "#ssh/connection/dial.ts";
-import { waitForCloudInit } from "#ssh/install/cloud-init.ts";
 import { gatherFacts } from "#ssh/install/preflight.ts";
 import { fingerprintOfKeyLine } from "#ssh/keys/host-keys.ts";
+import { waitForCloudInit } from "#ssh/preflight/cloud-init.ts";
 import { openRootShell, type RootShell } from "#ssh/shell/user-connection.ts";
 import { userLoginsOf } from "#ssh/shell/user-logins.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";

@@ -5,7 +5,7 @@
 import { DavitError } from "#core/base/errors.ts";
 import type { ExecOptions, HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv, withVariables } from "#ssh/base/script.ts";
-import writeFilesScript from "#ssh/scripts/write-files.sh" with { type: "text" };
+import writeFilesScript from "#ssh/host-files/write-files.sh" with { type: "text" };
 import { LOCAL_SHELL } from "#ssh/shell/local-shell.ts";
 import type { CoordinatorHost } from "../../base/context.ts";
 import type { CoordinatorAddress } from "../../connection/connect.ts";

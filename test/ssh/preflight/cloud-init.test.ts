@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { waitForCloudInit } from "#ssh/install/cloud-init.ts";
+import { waitForCloudInit } from "#ssh/preflight/cloud-init.ts";
 import { LOCAL_SHELL } from "#ssh/shell/local-shell.ts";
 
 test.each([

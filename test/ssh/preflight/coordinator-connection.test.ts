@@ -5,7 +5,7 @@ import { connect, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { withVariables } from "#ssh/base/script.ts";
 import { parseFacts } from "#ssh/preflight/facts.ts";
-import gatherFactsScript from "#ssh/scripts/gather-facts.sh" with { type: "text" };
+import gatherFactsScript from "#ssh/preflight/gather-facts.sh" with { type: "text" };
 import { ScriptHost } from "../script-host.ts";
 
 test("only a connection to the agent's control socket counts as a coordinator, and no other process of davit's user does", async () => {

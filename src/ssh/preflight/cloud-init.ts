@@ -4,7 +4,7 @@
 import type { HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv } from "../base/script.ts";
 import { isLoopback } from "../base/target.ts";
-import waitScript from "../scripts/wait-for-cloud-init.sh" with { type: "text" };
+import waitScript from "./wait-for-cloud-init.sh" with { type: "text" };
 
 /** Enough for an upgrade of all packages. Two stages run after the start of the SSH server. */
 const MAX_STAGE_MINUTES = 5;
