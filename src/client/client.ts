@@ -8,7 +8,7 @@ import type { JoinProgress, JoinResult, NodeView } from "#contract/nodes/nodes.t
 import type { LogLine, LogMessage, LogNote } from "#contract/services/tasks.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { validateTarStream } from "#core/protocol/tar-validation.ts";
+import { validateTarStream } from "#core/volumes/tar-validation.ts";
 import { combineLatest } from "./combine-streams.ts";
 import { commandParameters, openExec } from "./exec.ts";
 import { createFailoverTransport } from "./failover.ts";

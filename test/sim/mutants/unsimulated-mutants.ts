@@ -274,7 +274,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "createPathCheck",
     find: "problem !== undefined",
     replace: "false",
-    test: { file: "test/core/protocol/tar-validation.test.ts", title: "agrees with tar" },
+    test: { file: "test/core/volumes/tar-validation.test.ts", title: "agrees with tar" },
   },
   {
     name: "a restored coordinator forgets newer data that is deleted before the last node answers",

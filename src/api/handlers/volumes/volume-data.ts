@@ -24,8 +24,8 @@ import { checkNotPaused, checkNoRestore, NO_SPACE_REASON } from "#core/facts/vol
 import type { Volume } from "#core/model/records.ts";
 import type { VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { State, World } from "#core/model/world.ts";
-import { type ArchiveContents, validateTarStream } from "#core/protocol/tar-validation.ts";
 import type { DeletePreviousOptions } from "#core/protocol/volume-transfer-calls.ts";
+import { type ArchiveContents, validateTarStream } from "#core/volumes/tar-validation.ts";
 import type { Backend } from "../../backend/backend.ts";
 import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";

@@ -6,7 +6,7 @@ import type { EventView } from "#contract/cluster/system.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { describeOutsidePaths } from "#core/facts/volumes/outside-paths.ts";
-import { validateTarStream } from "#core/protocol/tar-validation.ts";
+import { validateTarStream } from "#core/volumes/tar-validation.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { completeNodeNames, optionalRefArgument, VOLUME_REF } from "../../base/refs.ts";

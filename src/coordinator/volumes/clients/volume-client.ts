@@ -3,10 +3,10 @@
 import { DavitError, ignoreNotFound, reasonOf } from "#core/base/errors.ts";
 import type { Node, Volume } from "#core/model/records.ts";
 import { parseStagingName, stagingName } from "#core/model/volumes/staging-volume.ts";
-import { withholdEndUntilSuccess } from "#core/protocol/tar-validation.ts";
 import type { VolumeRequest } from "#core/protocol/volume-operations.ts";
 import type { CopyNames, DeletePreviousOptions, ImportedArchive } from "#core/protocol/volume-transfer-calls.ts";
 import { type ListedFile, MAX_LISTING_BYTES } from "#core/volumes/folder-changes.ts";
+import { withholdEndUntilSuccess } from "#core/volumes/tar-validation.ts";
 import { continuedOldCopies, listVolumes, volumeSizes } from "#ssh/host-data/host-volumes.ts";
 import type { HostStream } from "../../agent-client/host-stream.ts";
 import { runToCompletion } from "../../agent-client/volume-operations.ts";

@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { describe, expect, test, vi } from "vitest";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
 import { type Lineage, nextLineage } from "#core/model/volumes/data-history.ts";
-import { validateTarStream } from "#core/protocol/tar-validation.ts";
+import { validateTarStream } from "#core/volumes/tar-validation.ts";
 import { tarOf } from "#test/tar-archive.ts";
 import { createVolumeDisk } from "#workers/agent/volumes/store/volume-disk.ts";
 import { VolumeStore } from "#workers/agent/volumes/store/volume-store.ts";

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { type ArchiveContents, validateTarStream } from "#core/protocol/tar-validation.ts";
+import { type ArchiveContents, validateTarStream } from "#core/volumes/tar-validation.ts";
 import { tarOf } from "#test/tar-archive.ts";
 
 async function* inPieces(bytes: Uint8Array, sizes: readonly number[]): AsyncGenerator<Uint8Array> {
