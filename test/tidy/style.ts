@@ -49,7 +49,7 @@ function withoutComments(text: string): string {
 
 /** Whether a file belongs to these checks. They contain the forbidden text as patterns and planted violations. */
 function isTidyItself(path: string): boolean {
-  return path === "test/tidy.test.ts" || path.startsWith("test/tidy/");
+  return path.startsWith("test/tidy/");
 }
 
 /** Matches the product's source, apart from the file that has the shared function. */
