@@ -68,11 +68,21 @@ export function noteOf(service: ProgressView): string {
     .join("; ");
 }
 
+/** Returns the note of a service that has succeeded, with a healthy task's warning, such as a port that is not open. */
+export function successNoteOf(service: ProgressView): string {
+  const healthyTasks = service.tasks.filter(({ desired, healthy }) => desired === "running" && healthy === true);
+  return withTaskReason(noteOf(service), healthyTasks);
+}
+
+/** Adds the first reason that the note does not give yet. */
+function withTaskReason(note: string, tasks: readonly TaskView[]): string {
+  const task = tasks.find(({ reason }) => reason !== "" && !note.includes(reason));
+  return task === undefined ? note : [note, describeTask(task, task.reason)].filter((part) => part !== "").join("; ");
+}
+
 /** Says what an unfinished service waits for. Empty if its status says so. */
 export function waitReasonOf(service: ProgressView): string {
-  const note = noteOf(service);
-  const task = service.tasks.find(({ reason }) => reason !== "" && !note.includes(reason));
-  if (task !== undefined) return [note, describeTask(task, task.reason)].filter((part) => part !== "").join("; ");
+  const note = withTaskReason(noteOf(service), service.tasks);
   if (note !== "") return note;
   const stopping = service.tasks.find(({ desired }) => desired !== "running");
   if (stopping !== undefined) return describeTask(stopping, "stopping");

@@ -3,7 +3,7 @@
 
 import type { ProgressView } from "#contract/cluster/system.ts";
 import type { StatusLine } from "../../render/status-lines.ts";
-import { type Failure, failureOf, noteOf, statusOf, waitReasonOf } from "./service-status.ts";
+import { type Failure, failureOf, noteOf, statusOf, successNoteOf, waitReasonOf } from "./service-status.ts";
 
 /** Times count from the start of the wait. */
 export type ServiceTimeline = {
@@ -54,5 +54,10 @@ export function lineOf({ view, advancedAtMs, wasAwaited, failure }: ServiceTimel
   if (!view.ok) return { ...line, tone: "bad", detail: noteOf(view), tookMs };
   // The command prints the message of a trial or a switch with the next steps.
   const needsNoNote = ["trial", "switched"].includes(view.state);
-  return { ...line, tone: view.state === "trial" ? "busy" : "good", detail: needsNoNote ? "" : noteOf(view), tookMs };
+  return {
+    ...line,
+    tone: view.state === "trial" ? "busy" : "good",
+    detail: needsNoNote ? "" : successNoteOf(view),
+    tookMs,
+  };
 }
