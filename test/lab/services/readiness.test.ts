@@ -88,7 +88,8 @@ test("a task listening only on loopback becomes ready after a minute with a warn
   const sleep = { image: stack.image("v1"), stop_grace_period: "0s", command: ["sleep", "100000"] };
   const services = {
     local: { image: stack.image("v1"), ports: [`${PORT}:8080`], environment: { WEB_PORT: "127.0.0.1:8080" } },
-    worker: sleep,
+    // Without `expose`, a worker waits for no port.
+    worker: { ...sleep, expose: ["8080"] },
     quick: { image: stack.image("v1") },
   };
   expect((await stack.deploy(services, ["--detach"])).exitCode).toBe(0);
