@@ -276,8 +276,8 @@ test("a second copy waits for the pause of a backup, and has the writes through 
   await lab.on("n1", "while docker ps | grep -q Paused; do sleep 0.05; done; touch /run/go");
   await waitUntil("there is a second copy", 200_000, async () => (await inspect()).copy?.at !== undefined);
   await expectOneMoment((file) => countOf("n2", `cat ${dataPath()}/${file}`), paused);
-  expect(await pauseCount()).toBe(2);
   expect(cluster.coordinator.log).not.toContain("were running again");
+  expect(await pauseCount(), cluster.coordinator.log).toBe(2);
 });
 
 test("two volumes of a service that are due together share one pause", async () => {
