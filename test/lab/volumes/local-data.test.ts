@@ -12,7 +12,7 @@ import { testLab } from "../harness/lab.ts";
 import { ProjectFolder } from "../harness/project-folder.ts";
 
 const WAIT_MS = 120_000;
-/** One service for each row of the table, in its order. Each has its data in /state/file. */
+/** One service for each kind of data in the table, in its order. Each has its data in /state/file. */
 const MOUNTS = {
   named: ["named:/state"],
   folder: ["./folder:/state"],
@@ -33,8 +33,9 @@ function column(title: string): Readonly<Record<string, string | undefined>> {
   const page = readFileSync(join(import.meta.dirname, "../../../docs/volumes.md"), "utf8");
   const lines = /^\| kind \|[^]*?\n\n/m.exec(page)?.[0].trim().split("\n") ?? [];
   const [head = [], , ...rows] = lines.map((line) => line.split("|").map((cell) => cell.trim()));
-  expect(rows).toHaveLength(SERVICES.length);
-  return Object.fromEntries(SERVICES.map((name, index) => [name, rows[index]?.[head.indexOf(title)]]));
+  const cells = rows.flatMap((row) => row[1]?.split(", ").map(() => row[head.indexOf(title)]));
+  expect(cells).toHaveLength(SERVICES.length);
+  return Object.fromEntries(SERVICES.map((name, index) => [name, cells[index]]));
 }
 
 async function observe(describe: (service: string) => Promise<string>): Promise<Readonly<Record<string, string>>> {
