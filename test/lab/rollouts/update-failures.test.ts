@@ -162,8 +162,11 @@ test("an open WebSocket is closed after the short drain", async () => {
   socket.write(`GET /ws HTTP/1.1\r\n${headers.join("\r\n")}\r\nSec-WebSocket-Key: ${"A".repeat(22)}==\r\n\r\n`);
   expect(String(await once(socket, "data"))).toContain(" 101 ");
   const closed = new Promise((resolve) => socket.on("error", resolve).on("close", resolve).resume());
-  await expectNoLoss(site, async () =>
-    expect(await site.use("", { image: `${image}:v2` }).must("davit deploy")).toContain("up to 5 s to end"),
+  await expectNoLoss(site, () =>
+    Promise.all([
+      site.use("", { image: `${image}:v2` }).must("davit deploy"),
+      site.untilReason("web", /up to 5 s to end/),
+    ]),
   );
   await closed;
 });
