@@ -299,6 +299,7 @@ describe("a manual rollback", () => {
     await killAndRestart();
     await shop.untilState("rolled_back", 60_000);
     await shop.untilHealthy("web", REPLICAS);
+    await waitUntil("the last old task has ended", 30_000, async () => (await shop.tasks("web")).length === REPLICAS);
     expect(await shop.pages()).toEqual(["v1", "v1", "v1"]);
     const list = await cluster.coordinator.must(["rollout", "ls"]);
     expect(list).toMatch(new RegExp(`${shop.web} +v2 → v1 +rollback +rolled back`));
