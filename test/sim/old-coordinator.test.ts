@@ -2,7 +2,6 @@
 // nodes decides which coordinator keeps running.
 
 import { expect, test } from "vitest";
-import { COORDINATOR_STATE_FILES } from "#coordinator/sessions/coordinator-votes.ts";
 import { confirmDead } from "#core/commands/nodes/nodes.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
@@ -45,12 +44,6 @@ function split(nodes: number, beforeHealing: (cluster: Cluster) => void = () => 
   return { cluster, old, first };
 }
 
-/** Does the same as the repair command in the node's status message. */
-function repair(host: Host): void {
-  for (const name of COORDINATOR_STATE_FILES) host.files.durable.delete(name);
-  host.killAgent();
-}
-
 function readyNodes({ nodes }: Cluster, machine: CoordinatorMachine): readonly string[] {
   return nodes.filter(({ id }) => machine.running?.coordinator.isReady(id) === true).map(({ name }) => name);
 }
@@ -90,7 +83,7 @@ test("a node that was repaired after rejecting its coordinator accepts new tasks
     apart.run(10_000);
   });
   expect(first.core?.assignments.version?.epoch).toBeGreaterThan(cluster.running?.epoch ?? Infinity);
-  repair(first);
+  first.forgetCoordinator();
   cluster.run(30_000);
   expect(cluster.running?.coordinator.refusalReasonOf(first.id)).toBeUndefined();
   expect(deployEverywhere(cluster)).toEqual(["n1", "n2", "n3"]);
@@ -123,7 +116,7 @@ test("when two nodes each accept a different coordinator, both coordinators wait
   expect(containersOf(cluster)).toEqual(before);
   old.isSupervised = false;
   old.kill();
-  repair(first);
+  first.forgetCoordinator();
   expect(deployEverywhere(cluster)).toEqual(["n1", "n2"]);
 });
 

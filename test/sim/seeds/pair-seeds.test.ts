@@ -9,3 +9,7 @@ test.each(seedBlocks(1, 6))(
     expect(violationsOf(first, last, "pair")).toEqual([]);
   },
 );
+
+test("if a forced takeover has left two coordinators, the commands in the accepted one's status repair the pair", () => {
+  expect(violationsOf(246_537_170, 246_537_170, "pair")).toEqual([]);
+});

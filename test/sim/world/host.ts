@@ -1,6 +1,7 @@
 // Simulates a host with its clocks, files and containers, and runs the real agent on it. The host can lose power,
 // reboot and be suspended. A killed agent is restarted, as systemd would do.
 
+import { COORDINATOR_STATE_FILES } from "#coordinator/sessions/coordinator-votes.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import type { Node, NodeStatus } from "#core/model/records.ts";
 import type { ResourceAmounts } from "#core/model/services/service-spec.ts";
@@ -304,6 +305,12 @@ export class Host implements NetworkMachine {
     this.killAgent();
     this.files.wipe();
     this.hasLostFiles = true;
+  }
+
+  /** Runs the command that `davit status` names for a node that has accepted another coordinator. */
+  forgetCoordinator(): void {
+    for (const name of COORDINATOR_STATE_FILES) this.files.durable.delete(name);
+    this.killAgent();
   }
 
   /** Stops the agent for good, because the host was removed from the cluster. */

@@ -146,6 +146,16 @@ export class SimPair {
     });
   }
 
+  /** Turns to the other of two coordinators, and runs the commands that its status names. */
+  keepOther(): void {
+    this.loseDisk(this.current);
+    this.current = this.other;
+    replaceRecords(this.state, this.current.file.state);
+    for (const host of this.#nodes)
+      if (this.current.running?.coordinator.refusalReasonOf(host.id) !== undefined) host.forgetCoordinator();
+    void this.addStandby();
+  }
+
   /** Runs `davit standby rm`. The former standby keeps running, as if it could not be reached. */
   removeStandby(): Promise<void> {
     return this.#run("standby rm", () => memberOf(this.current).removeStandby());
