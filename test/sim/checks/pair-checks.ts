@@ -186,7 +186,7 @@ export class PairChecks extends BaseObserver {
     const machine = pair.machines.find(({ member }) => member?.status().problem?.command === "sudo davit takeover");
     if (pair.status?.problem?.kind === "standby_has_no_data") return void pair.addStandby();
     // After a forced takeover, the nodes may refuse a coordinator that has removed its standby. It restarts for ever.
-    const isRefused = pair.wasForced && pair.current.file.row === undefined;
+    const isRefused = pair.wasForced && pair.current.file.row === undefined && pair.isCurrentRefused;
     if (isRefused && pair.other.member?.status().problem?.kind === "standby_unreachable") return pair.keepOther();
     if (machine === undefined) return;
     const isNeeded = pair.forcedCount > 1 || pair.otherThan(machine).file.row === undefined;

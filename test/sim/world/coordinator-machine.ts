@@ -88,6 +88,8 @@ export class CoordinatorMachine implements NetworkMachine {
   #pausedMs = 0;
   /** The error with which the coordinator exited for good, because the agents had accepted another one. */
   refused: string | undefined;
+  /** When the nodes last refused this member of a pair. Unlike a single coordinator, it starts again. */
+  lastRefusedMs = -Infinity;
 
   constructor(
     simulation: Simulation,
@@ -256,6 +258,7 @@ export class CoordinatorMachine implements NetworkMachine {
   #handleFatalError(lifetime: Lifetime, error: DavitError): void {
     if (!lifetime.isAlive) return;
     this.#log(`ends: ${error.message}`);
+    if (error.code === "forked_history") this.lastRefusedMs = this.#simulation.nowMs;
     if (this.pair !== undefined) return queueMicrotask(() => this.#endMember(error.message));
     if (error.code === "forked_history") this.refused = error.message;
     // The real main.ts stops the controllers and then exits.

@@ -20,6 +20,8 @@ import type { Host } from "./host.ts";
 import type { Simulation } from "./simulation.ts";
 
 const RETRY_MS = 500;
+/** Enough for a coordinator to restart and ask the nodes. */
+const REFUSED_AGAIN_MS = 5_000;
 
 type PersistedCommit = { readonly running: RunningCoordinator; readonly commit: Commit; readonly revision: number };
 
@@ -72,6 +74,11 @@ export class SimPair {
 
   get wasForced(): boolean {
     return this.forcedCount > 0;
+  }
+
+  /** Whether the current coordinator keeps restarting, because the nodes refuse it. */
+  get isCurrentRefused(): boolean {
+    return this.#simulation.nowMs - this.current.lastRefusedMs < REFUSED_AGAIN_MS;
   }
 
   get other(): CoordinatorMachine {
@@ -140,6 +147,8 @@ export class SimPair {
       const identity = await memberOf(primary).addStandby({ ...nodes, ...(witness && { witness: witness.id }) });
       if (standby.file.files.get(MEMBER_FILE) === identity) return;
       this.loseDisk(standby);
+      // A refused coordinator may have started again during the command.
+      if (this.current === standby) this.#turnTo(primary);
       standby.file.files.set(MEMBER_FILE, identity);
       standby.isHalted = false;
       standby.start();
@@ -148,9 +157,7 @@ export class SimPair {
 
   /** Turns to the other of two coordinators, and runs the commands that its status names. */
   keepOther(): void {
-    this.loseDisk(this.current);
-    this.current = this.other;
-    replaceRecords(this.state, this.current.file.state);
+    this.#turnTo(this.other);
     for (const host of this.#nodes)
       if (this.current.running?.coordinator.refusalReasonOf(host.id) !== undefined) host.forgetCoordinator();
     void this.addStandby();
@@ -210,13 +217,17 @@ export class SimPair {
   /** A coordinator starts. The pending commits that its file contains count now, and the others never will. */
   loaded(machine: CoordinatorMachine, { state }: LoadedState): void {
     for (const pending of this.#pending.splice(0)) if (contains(machine.file, pending)) this.#count(pending);
-    this.current = machine;
-    replaceRecords(this.state, state);
+    this.#turnTo(machine, state);
   }
 
   /** The first commit after a takeover is saved before the coordinator runs, so `commitPersisted` misses it. */
   initialized(machine: CoordinatorMachine, { takeoverChanges = [] }: LoadedState): void {
     if (machine === this.current) applyChanges(this.state, takeoverChanges);
+  }
+
+  #turnTo(machine: CoordinatorMachine, state: State = machine.file.state): void {
+    this.current = machine;
+    replaceRecords(this.state, state);
   }
 
   #count(counted: PersistedCommit): void {
