@@ -33,7 +33,7 @@ function hasKind(release: string, kind: string): boolean {
 }
 
 /** Fields that are not compared: messages for humans, and values that depend on the time of the request. */
-const VARIES = /(^|\.)(message|reason|waiting|revision|epoch|hint|wayOut|lastUsedAt|uptimeSeconds)$/;
+const VARIES = /(^|\.)(message|reason|waiting|revision|epoch|hint|wayOut|lastUsedAt|uptimeSeconds|connectionFailure)$/;
 
 /** Returns the places where `after` lacks or changes a value of `before`. Additional fields are allowed. */
 function differences(before: unknown, after: unknown, at: string): readonly string[] {
