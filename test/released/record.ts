@@ -37,6 +37,7 @@ try {
   const installed = await install(binary);
   await fill(installed);
   await addTenant(installed);
+  await editAndRollBack(installed);
   await addStandby(installed, binary);
   await cutPowerDuringMove(installed);
   await recorded.start();
@@ -85,7 +86,7 @@ async function fill(coordinator: CoordinatorProcess): Promise<void> {
   await ownCertificate(coordinator);
   await pushImages(coordinator);
   await coordinator.must(["secret", "create", "smtp_password", "-"], { stdin: SECRETS.smtp_password });
-  await run("node", "label", "n1", "rack=a");
+  await run("node", "label", "n1", "rack=a", "davit.ingress=on");
   await run("token", "create", "release", "--role", "deployer", "--stack", "shop");
   await run("token", "create", "old", "--role", "viewer");
   await run("token", "revoke", "old");
@@ -101,8 +102,11 @@ async function fill(coordinator: CoordinatorProcess): Promise<void> {
   await waitUntil("the certificate of shop.example.com is there", 60_000, async () =>
     (await run("certificate", "ls", "--json")).includes('"valid"'),
   );
-  await run("volume", "backup", "shop_dumps");
-  await run("volume", "backup", "shop_dumps", "--verify");
+  await run("exec", "shop_notes", "--", "sh", "-c", "date > /notes/first");
+  for (const volume of ["shop_dumps", "shop_notes"]) {
+    await run("volume", "backup", volume);
+    await run("volume", "backup", volume, "--verify");
+  }
   await waitUntil("the second copies are complete", 120_000, async () => {
     const volumes = await coordinator.get<readonly VolumeView[]>("/v1/volumes");
     return volumes.filter(({ copy }) => copy?.at !== undefined).length === 2;
@@ -122,6 +126,18 @@ async function addTenant(coordinator: CoordinatorProcess): Promise<void> {
   await coordinator.must(["deploy", "-f", "-", "--name", "blog"], { stdin });
   await coordinator.must(["exec", "blog_db", "touch", "/posts/first"]);
   await coordinator.must(["volume", "move", "blog_posts", await nodeWithout(coordinator, "blog_posts")]);
+}
+
+/** Adds the stack `wiki`, whose mounted file has been edited. A rollback has restored the first content. */
+async function editAndRollBack(coordinator: CoordinatorProcess): Promise<void> {
+  const wiki = mkdtempSync(join(dataDir, "wiki-"));
+  const web = { image: `${lab.registry}/web:v1`, stop_grace_period: "1s", volumes: ["./wiki.conf:/etc/wiki.conf"] };
+  writeFileSync(join(wiki, "compose.yaml"), JSON.stringify({ name: "wiki", services: { web } }));
+  for (const content of ["first", "second"]) {
+    writeFileSync(join(wiki, "wiki.conf"), content);
+    await coordinator.must(["deploy", "-f", join(wiki, "compose.yaml")]);
+  }
+  await coordinator.must(["rollback", "wiki_web", "--yes"]);
 }
 
 async function nodeWithout(coordinator: CoordinatorProcess, volume: string): Promise<string> {
