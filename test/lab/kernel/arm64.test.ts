@@ -8,7 +8,7 @@ import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import type { Cluster } from "../harness/cluster.ts";
 import { testPlace } from "../harness/lab.ts";
 import { LabStack } from "../harness/stack.ts";
-import { download, eventually, joinVms, startVms, untilHealthy, VmLab } from "./vm-lab.ts";
+import { davit, download, eventually, joinVms, startVms, untilHealthy, VmLab } from "./vm-lab.ts";
 
 const lab = new VmLab(testPlace());
 let cluster: Cluster;
@@ -19,7 +19,13 @@ beforeAll(async () => {
 afterAll(() => cluster.down());
 
 test("an arm64 host joins a cluster whose coordinator has another processor", async () => {
-  expect(await joinVms(cluster)).toMatch(/^n1 .* is ready$/);
+  // An emulated processor can need longer for its network than a join waits.
+  expect(await joinVms(cluster)).toMatch(/^n1 .* (is ready|has joined, but its network does not work yet)$/);
+  await eventually(
+    "n1 is ready, with its network and routes",
+    () => davit(cluster, "node", "ls"),
+    (table) => /^n1 .* ready /m.test(table) && !/network|routes/.test(table),
+  );
   expect(await lab.on("n1", "uname -r")).toMatch(/deb13-cloud-arm64$/);
 });
 
