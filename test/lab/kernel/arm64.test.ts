@@ -4,11 +4,12 @@
 import { copyFileSync, mkdirSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import type { Cluster } from "../harness/cluster.ts";
 import { testPlace } from "../harness/lab.ts";
 import { LabStack } from "../harness/stack.ts";
-import { davit, download, eventually, joinVms, startVms, untilHealthy, VmLab } from "./vm-lab.ts";
+import { download, eventually, joinVms, startVms, untilHealthy, VmLab } from "./vm-lab.ts";
 
 const lab = new VmLab(testPlace());
 let cluster: Cluster;
@@ -23,8 +24,8 @@ test("an arm64 host joins a cluster whose coordinator has another processor", as
   expect(await joinVms(cluster)).toMatch(/^n1 .* (is ready|has joined, but its network does not work yet)$/);
   await eventually(
     "n1 is ready, with its network and routes",
-    () => davit(cluster, "node", "ls"),
-    (table) => /^n1 .* ready /m.test(table) && !/network|routes/.test(table),
+    () => cluster.coordinator.get<NodeView>("/v1/nodes/n1"),
+    ({ presence, fault }) => presence === "ready" && fault === undefined,
   );
   expect(await lab.on("n1", "uname -r")).toMatch(/deb13-cloud-arm64$/);
 });
