@@ -221,7 +221,7 @@ class Run {
       for (const host of nodes) this.#operator.availability(host, "active");
     if (simulation.chance.happens(0.7)) this.#operator.fixBrokenImages();
     this.#untrustedClients.checkStaleCoordinators();
-    this.#untrustedClients.resetMisledNodes();
+    this.cluster.resetMisledNodes();
     this.#checkDueJobsStart();
     this.#operator.suspendAll();
     this.#awaitSteadyState();

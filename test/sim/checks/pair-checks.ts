@@ -188,10 +188,18 @@ export class PairChecks extends BaseObserver {
     // After a forced takeover, the nodes may refuse a coordinator that has removed its standby. It restarts for ever.
     const isRefused = pair.wasForced && pair.current.file.row === undefined && pair.isCurrentRefused;
     if (isRefused && pair.other.member?.status().problem?.kind === "standby_unreachable") return pair.keepOther();
+    if (pair.isCurrentRefused && this.#isStaleCoordinatorAccepted()) return this.#cluster.resetMisledNodes();
     if (machine === undefined) return;
     const isNeeded = pair.forcedCount > 1 || pair.otherThan(machine).file.row === undefined;
     if (isNeeded) void pair.takeOver(machine);
     else this.#findings.report("P4", problem);
+  }
+
+  /** Whether most nodes have lost their files, and then accepted a coordinator that is no member of the pair. */
+  #isStaleCoordinatorAccepted(): boolean {
+    const { misledNodes, nodes, oldMachines } = this.#cluster;
+    const nonces = oldMachines.map(({ file }) => file.chain.at(-1)?.nonce);
+    return misledNodes.filter(({ core }) => nonces.includes(core?.epochs.newest?.nonce)).length > nodes.length / 2;
   }
 }
 

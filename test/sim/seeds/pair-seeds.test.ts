@@ -13,3 +13,7 @@ test.each(seedBlocks(1, 6))(
 test("if a forced takeover has left two coordinators, the commands in the accepted one's status repair the pair", () => {
   expect(violationsOf(246_537_170, 246_537_170, "pair")).toEqual([]);
 });
+
+test("if all nodes have lost their files and accepted a copy of old data, resetting them repairs the pair", () => {
+  expect(violationsOf(589_909_666, 589_909_666, "pair")).toEqual([]);
+});

@@ -130,17 +130,6 @@ export class UntrustedClients extends BaseObserver {
   }
 
   /**
-   * Does what the status of a node says that refuses the running coordinator: stop the other coordinator, and delete the
-   * agent's files.
-   */
-  resetMisledNodes(): void {
-    const { machine, misledNodes, oldMachines } = this.#cluster;
-    const misled = machine.refused === undefined ? misledNodes : [];
-    if (misled.length > 0) for (const old of oldMachines) old.powerOff();
-    for (const host of misled) host.loseFiles();
-  }
-
-  /**
    * Whether so many of the coordinator's nodes have left the cluster that the others are no majority. It then keeps
    * running, but no node may be ready for it.
    */

@@ -118,6 +118,17 @@ export class Cluster {
     return machine;
   }
 
+  /**
+   * Does what the status of a node says that refuses the running coordinator: stop the other coordinator, and delete the
+   * agent's files.
+   */
+  resetMisledNodes(): void {
+    const { machine, misledNodes, oldMachines } = this;
+    const misled = machine.refused === undefined ? misledNodes : [];
+    if (misled.length > 0) for (const old of oldMachines) old.powerOff();
+    for (const host of misled) host.loseFiles();
+  }
+
   #addHost(number: number, cpus: number, isOutdated: boolean, site: string | undefined): Host {
     const host = new Host(this.simulation, {
       id: asId<"node">(`node${String(number).padStart(2, "0")}`.padEnd(25, "0")),
