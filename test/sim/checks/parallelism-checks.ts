@@ -50,10 +50,13 @@ export class ParallelismChecks {
 
   stopped(state: MutableState, task: Task): void {
     const service = state.service.get(task.serviceId);
-    const isPrepared = [...state.task.values()].some(
-      ({ isPrepareOnly, replaces, desired }) => isPrepareOnly === true && replaces === task.id && desired === "running",
+    const successors = [...state.task.values()].filter(
+      ({ replaces, desired }) => replaces === task.id && desired === "running",
     );
+    const isPrepared = successors.some(({ isPrepareOnly }) => isPrepareOnly === true);
     if (service === undefined || !isPrepared || task.stopCause !== "update") return;
+    // A lost node can return with a second new task. If that one is healthy, the stop ends the slot's change.
+    if (successors.some((other) => !isOldTask(state, service, other) && this.#queries.isHealthy(state, other))) return;
     this.#checkParallelism(state, service, task);
   }
 

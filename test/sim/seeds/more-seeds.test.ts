@@ -11,3 +11,7 @@ describe("a simulated cluster under random faults", () => {
     },
   );
 });
+
+test("an update goes on when a lost node returns with a new task whose replacement is already prepared", () => {
+  expect(violationsOf(1_927_125_230, 1_927_125_230)).toEqual([]);
+});

@@ -1,5 +1,5 @@
-// Runs the simulator with seeds 1 to 40: random clusters under many faults, which must then reach a steady state. The
-// next seeds are in ../extended.
+// Runs the simulator with seeds 1 to 12: random clusters under many faults, which must then reach a steady state. The
+// next seeds are in more-seeds.test.ts.
 
 import { describe, expect, test } from "vitest";
 import { runSeed } from "../run-seed.ts";
