@@ -102,11 +102,7 @@ async function fill(coordinator: CoordinatorProcess): Promise<void> {
   await waitUntil("the certificate of shop.example.com is there", 60_000, async () =>
     (await run("certificate", "ls", "--json")).includes('"valid"'),
   );
-  await run("exec", "shop_notes", "--", "sh", "-c", "date > /notes/first");
-  for (const volume of ["shop_dumps", "shop_notes"]) {
-    await run("volume", "backup", volume);
-    await run("volume", "backup", volume, "--verify");
-  }
+  await backUp(coordinator);
   await waitUntil("the second copies are complete", 120_000, async () => {
     const volumes = await coordinator.get<readonly VolumeView[]>("/v1/volumes");
     return volumes.filter(({ copy }) => copy?.at !== undefined).length === 2;
@@ -114,6 +110,17 @@ async function fill(coordinator: CoordinatorProcess): Promise<void> {
   const old = { services: { db: { image: `${lab.registry}/web:v1`, volumes: ["data:/data"] } }, volumes: { data: {} } };
   await coordinator.must(["deploy", "-f", "-", "--name", "old"], { stdin: JSON.stringify(old) });
   await run("stack", "rm", "old");
+}
+
+/** Makes one backup after a `before` command, one with a pause, and one of live files. */
+async function backUp(coordinator: CoordinatorProcess): Promise<void> {
+  await coordinator.must(["exec", "shop_notes", "touch", "/cache/first"]);
+  for (const volume of ["shop_dumps", "shop_notes", "shop_cache"]) {
+    await coordinator.must(["volume", "backup", volume]);
+    await coordinator.must(["volume", "backup", volume, "--verify"]);
+  }
+  const { backup } = await coordinator.get<VolumeView>("/v1/volumes/shop_notes");
+  if (backup?.pauseMs === undefined) throw new Error("shop_notes was not paused. Its service must keep writing");
 }
 
 /** Adds the stack `blog` with a confined token, a grant and a limit. A move of its volume leaves old data. */

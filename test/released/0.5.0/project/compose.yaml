@@ -142,6 +142,7 @@ services:
       function: ./site
   notes:
     <<: *common
+    command: ["sh", "-c", "while sleep 0.1; do echo note >> /notes/first; done & exec serve"]
     volumes: ["notes:/notes", "cache:/cache"]
     x-davit: { ingress: [{ host: notes.example.com, port: 8080, tls: internal }] }
 
