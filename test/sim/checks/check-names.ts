@@ -131,6 +131,7 @@ export const EXEMPTIONS = [
   "S6 files lost",
   "S6 late call",
   "S9 host shuts down",
+  "S9 new task already healthy",
   "S9 old tasks never worked",
   "S10 no new task",
   "S10 node of a global task down",
@@ -151,6 +152,7 @@ export const EXEMPTIONS = [
   "D2 nobody to ask",
   "D2 task older than a choice",
   "D3 deleted in the container",
+  "P4 nodes obey old data",
   "deadlines of a slow coordinator",
   "runs with a forced takeover",
 ] as const;

@@ -180,7 +180,10 @@ export class PairChecks extends BaseObserver {
     return refusing && `${refusing.name} refuses the primary`;
   }
 
-  /** Two members that have their data and reach each other need no command, unless both were forced. */
+  /**
+   * Two members that have their data and reach each other need no command, unless both were forced, or most nodes obey a
+   * coordinator with old data.
+   */
   #followAdvice(problem: string): void {
     const pair = this.#pair;
     const machine = pair.machines.find(({ member }) => member?.status().problem?.command === "sudo davit takeover");
@@ -188,7 +191,8 @@ export class PairChecks extends BaseObserver {
     // After a forced takeover, the nodes may refuse a coordinator that has removed its standby. It restarts for ever.
     const isRefused = pair.wasForced && pair.current.file.row === undefined && pair.isCurrentRefused;
     if (isRefused && pair.other.member?.status().problem?.kind === "standby_unreachable") return pair.keepOther();
-    if (pair.isCurrentRefused && this.#isStaleCoordinatorAccepted()) return this.#cluster.resetMisledNodes();
+    const isMisled = pair.isCurrentRefused && this.#isStaleCoordinatorAccepted();
+    if (this.#findings.exempts("P4 nodes obey old data", isMisled)) return this.#cluster.resetMisledNodes();
     if (machine === undefined) return;
     const isNeeded = pair.forcedCount > 1 || pair.otherThan(machine).file.row === undefined;
     if (isNeeded) void pair.takeOver(machine);

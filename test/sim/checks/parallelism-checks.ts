@@ -56,7 +56,10 @@ export class ParallelismChecks {
     const isPrepared = successors.some(({ isPrepareOnly }) => isPrepareOnly === true);
     if (service === undefined || !isPrepared || task.stopCause !== "update") return;
     // A lost node can return with a second new task. If that one is healthy, the stop ends the slot's change.
-    if (successors.some((other) => !isOldTask(state, service, other) && this.#queries.isHealthy(state, other))) return;
+    const isReplaced = successors.some(
+      (other) => !isOldTask(state, service, other) && this.#queries.isHealthy(state, other),
+    );
+    if (this.#findings.exempts("S9 new task already healthy", isReplaced)) return;
     this.#checkParallelism(state, service, task);
   }
 

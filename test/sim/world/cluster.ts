@@ -120,13 +120,13 @@ export class Cluster {
 
   /**
    * Does what the status of a node says that refuses the running coordinator: stop the other coordinator, and delete the
-   * agent's files.
+   * files that it names.
    */
   resetMisledNodes(): void {
     const { machine, misledNodes, oldMachines } = this;
     const misled = machine.refused === undefined ? misledNodes : [];
     if (misled.length > 0) for (const old of oldMachines) old.powerOff();
-    for (const host of misled) host.loseFiles();
+    for (const host of misled) host.forgetCoordinator();
   }
 
   #addHost(number: number, cpus: number, isOutdated: boolean, site: string | undefined): Host {
