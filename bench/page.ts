@@ -27,7 +27,8 @@ export const SECTIONS: readonly Section[] = [
     title: "From a developer's machine",
     benchmarks: ["round-trips", "rebuild"],
     method: `The cluster is from \`davit init\`, with a standby and a sudo user. Round trips are the growth of a command's best time
-with the link's delay. Three services share one image of 500 MB, which Docker 28 builds. The classic store
+with the link's delay; the target applies to the nearest whole number.
+Three services share one image of 500 MB, which Docker 28 builds. The classic store
 compresses all layers once, at the first edit. Only [an engine elsewhere](images.md#images-without-a-registry) needs
 \`docker save\`.`,
   },
