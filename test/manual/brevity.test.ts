@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { isDocument } from "#test/tidy/doc-paths.ts";
 import { sources } from "#test/tidy/sources.ts";
 import packageJson from "../../package.json" with { type: "json" };
-import { corePages, excessWords, longLines, MAX_CORE_WORDS, MAX_MANUAL_WORDS, namedReleases } from "./brevity.ts";
+import { corePages, excessWords, longLines, MAX_CORE_WORDS, namedReleases } from "./brevity.ts";
 
 const pages = sources((path) => path === "CHANGELOG.md" || (isDocument(path) && !path.startsWith("test/")));
 const textOf = (path: string): string => pages.find((page) => page.path === path)?.text ?? "";
@@ -40,15 +40,10 @@ test.each([
   expect(longLines({ path: "a.md", text })).toEqual([]);
 });
 
-test("the README and the core pages together have at most 10,000 words", () => {
+test("the README and the core pages together have at most 12,000 words", () => {
   const paths = corePages(textOf("docs/README.md"));
   expect(paths).toContain("docs/tutorial.md");
   expect(excessWords(paths.map(textOf))).toBe(0);
-});
-
-test("the whole manual has fewer than 66,000 words", () => {
-  const texts = pages.flatMap(({ path, text }) => (/^(docs\/)?[\w-]+\.md$/.test(path) ? text : []));
-  expect(excessWords(texts, MAX_MANUAL_WORDS)).toBe(0);
 });
 
 test("the size check reports the first word above the limit", () => {

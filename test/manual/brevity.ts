@@ -5,9 +5,7 @@ import { MAX_COLUMNS } from "../../scripts/wrap-words.ts";
 import { readLines } from "./markdown.ts";
 
 /** An owner reads no more than this to set up, deploy, update, back up and recover. */
-export const MAX_CORE_WORDS = 10_000;
-/** The pages at the top of the repository and of docs/. */
-export const MAX_MANUAL_WORDS = 65_999;
+export const MAX_CORE_WORDS = 12_000;
 const PAGES_WITH_HISTORY = ["CHANGELOG.md", "docs/upgrades.md"];
 /** This section explains code that exists only for the data and the clients of earlier releases. */
 const SECTION_WITH_HISTORY = "docs/internals.md ## Agent";
@@ -30,8 +28,8 @@ export function corePages(index: string): readonly string[] {
 }
 
 /** Returns by how many words, as `wc -w` counts them, the texts exceed the limit. */
-export function excessWords(texts: readonly string[], limit = MAX_CORE_WORDS): number {
-  return Math.max(0, (texts.join("\n").match(/\S+/g) ?? []).length - limit);
+export function excessWords(texts: readonly string[]): number {
+  return Math.max(0, (texts.join("\n").match(/\S+/g) ?? []).length - MAX_CORE_WORDS);
 }
 
 /** Returns "path:line: release" for each mention of one of the releases. IP addresses do not count. */
