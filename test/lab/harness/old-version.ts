@@ -8,8 +8,14 @@ import { runOrThrow, runCommand } from "./run-command.ts";
 
 const ROOT = join(import.meta.dirname, "../../..");
 const CACHE = process.env["CACHE"] ?? "/var/lib/davit-lab/cache";
-const COMMITS = { "0.1.0": "ab41e1c", "0.2.0": "1ef3ebc", "0.3.0": "d7501e44", "0.4.0": "6bf10c2a" } as const;
-export const LAST_RELEASE = "0.4.0";
+const COMMITS = {
+  "0.1.0": "ab41e1c",
+  "0.2.0": "1ef3ebc",
+  "0.3.0": "d7501e44",
+  "0.4.0": "6bf10c2a",
+  "0.5.0": "33ecc471",
+} as const;
+export const LAST_RELEASE = "0.5.0";
 
 /** Returns the path of a release's binary. A variable such as OLD_DAVIT_0_2_0 can point to an existing binary. */
 export async function buildOldVersion(version: keyof typeof COMMITS): Promise<string> {
