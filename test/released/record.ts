@@ -38,6 +38,7 @@ try {
   await fill(installed);
   await addTenant(installed);
   await editAndRollBack(installed);
+  await failDeployment(installed);
   await addStandby(installed, binary);
   await cutPowerDuringMove(installed);
   await recorded.start();
@@ -145,6 +146,21 @@ async function editAndRollBack(coordinator: CoordinatorProcess): Promise<void> {
     await coordinator.must(["deploy", "-f", join(wiki, "compose.yaml")]);
   }
   await coordinator.must(["rollback", "wiki_web", "--yes"]);
+}
+
+/** Adds the stack `cart`. Its second deployment has updated the worker and removed the cache, but web has gone back. */
+async function failDeployment(coordinator: CoordinatorProcess): Promise<void> {
+  const service = (tag: string): object => ({ image: `${lab.registry}/web:${tag}`, stop_grace_period: "1s" });
+  const deploy = ["deploy", "-f", "-", "--name", "cart"];
+  const good = { web: service("v1"), worker: service("v1"), cache: service("v1") };
+  await coordinator.must(deploy, { stdin: JSON.stringify({ services: good }) });
+  const stdin = JSON.stringify({ services: { web: service("bad"), worker: service("v2") } });
+  const { exitCode, stderr } = await coordinator.cli([...deploy, "--yes"], { stdin });
+  if (exitCode !== 6) throw new Error(`the deployment of cart must fail with 6, but ended with ${exitCode}: ${stderr}`);
+  await waitUntil("the rollouts of cart have ended", 180_000, async () => {
+    const rollouts = await coordinator.get<readonly RolloutView[]>("/v1/rollouts");
+    return rollouts.every((rollout) => rollout.waitsForPromotion || !rollout.isUnderWay);
+  });
 }
 
 async function nodeWithout(coordinator: CoordinatorProcess, volume: string): Promise<string> {
