@@ -3,7 +3,7 @@
 
 import type { TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
 import type { ImageVolumes } from "#core/model/services/mounts.ts";
-import type { ResourceSpec } from "#core/model/services/service-spec.ts";
+import type { HealthSpec, ResourceSpec } from "#core/model/services/service-spec.ts";
 
 /** The driver of an existing volume, and the options with which the volume was created. */
 export type VolumeDriver = { readonly driver: string; readonly options: Readonly<Record<string, string>> };
@@ -14,6 +14,7 @@ export type EngineErrorKind =
   | "timeout"
   | "not_found"
   | "image_not_found"
+  | "wrong_platform"
   | "registry_unreachable"
   | "registry_denied"
   | "name_taken"
@@ -35,6 +36,18 @@ export class EngineError extends Error {
 
 export type ContainerState = "created" | "running" | "paused" | "restarting" | "removing" | "exited" | "dead";
 
+export type EngineHealth = {
+  /** A pause also makes it "unhealthy", until a later check passes. */
+  readonly status: "starting" | "healthy" | "unhealthy";
+  /** How many checks have failed in a row. No event reports a change of this number. */
+  readonly failedChecks: number;
+  readonly output: string;
+};
+
+export type EngineCheck = Pick<HealthSpec, "intervalMs" | "timeoutMs" | "retries" | "startPeriodMs"> & {
+  readonly argv: readonly string[];
+};
+
 export type EngineContainer = {
   readonly id: string;
   readonly name: string;
@@ -51,9 +64,9 @@ export type EngineContainer = {
   readonly startedAtMs?: number;
   readonly finishedAtMs?: number;
   /** The result of the image's own HEALTHCHECK, if it has one. */
-  readonly engineHealth?: { readonly status: "starting" | "healthy" | "unhealthy"; readonly output: string };
-  /** The command of that check. */
-  readonly engineCheck?: { readonly argv: readonly string[]; readonly timeoutMs: number };
+  readonly engineHealth?: EngineHealth;
+  /** The command and the times of that check. */
+  readonly engineCheck?: EngineCheck;
   readonly tty?: boolean;
   /** The host path of the log. Set only if Docker's json-file driver writes the log and does not compress it. */
   readonly logPath?: string;

@@ -142,12 +142,18 @@ export class AgentWorld {
   ) {
     this.clock = clock;
     this.engine = new FakeEngine(this.clock, images);
+    this.engine.passesCheck = (container) => this.#probe(container.id, container.labels["davit.task"]).ok;
     this.#trust = trust;
   }
 
   get core(): AgentCore {
     if (this.#core === undefined) throw new Error("the agent was not started");
     return this.#core;
+  }
+
+  #probe(containerId: string, task = ""): ProbeResult {
+    if (this.engine.containersById.get(containerId)?.state === "paused") return { ok: false, output: "it is paused" };
+    return this.probes.get(asId<"task">(task)) ?? { ok: true, output: "" };
   }
 
   #readSocketTable(): readonly ListeningSocket[] {
@@ -176,10 +182,10 @@ export class AgentWorld {
         issuerKeys,
         makeRoom: this.makeRoom,
         freezer: this.freezer,
-        probes: { probe: async (target) => this.probes.get(target.taskId) ?? { ok: true, output: "" } },
+        probes: { probe: async (target) => this.#probe(target.containerId, target.taskId) },
         sockets: { listeners: () => this.#readSocketTable(), counters: () => String(this.listeners.length) },
-        isProcessAlive: (pid) => this.engine.running.some((container) => container.pid === pid),
-        runningContainerIds: () => new Set(this.engine.running.map(({ id }) => id)),
+        isProcessAlive: (pid) => this.engine.withProcess.some((container) => container.pid === pid),
+        runningContainerIds: () => new Set(this.engine.withProcess.map(({ id }) => id)),
         watchdog: this.watchdog,
         portOwners: () => (port) => this.portOwners.get(port),
         containerNetwork: {
@@ -221,7 +227,7 @@ export class AgentWorld {
   /** Reboots the host: all containers exit, then the agent starts again. */
   async reboot(exitCode = 255): Promise<void> {
     await this.stop();
-    for (const container of this.engine.running) this.engine.exitWithoutEvent(container.id, exitCode);
+    for (const container of this.engine.withProcess) this.engine.exitWithoutEvent(container.id, exitCode);
     this.disk.reboot();
     this.watchdog.taskIds.clear();
     this.bootId = `${this.bootId}+`;

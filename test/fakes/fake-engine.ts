@@ -1,5 +1,5 @@
-// Implements an in-memory container engine whose containers exit or hang as the test directs. It emits events, records
-// all calls, and rejects duplicate names, duplicate ports and missing images like a real engine.
+// Implements an in-memory container engine whose containers exit or hang as the test directs. It records all calls.
+// test/agent/engine/behaviours.ts checks that it behaves as Docker does.
 
 import type { VolumeAssignment } from "#core/model/assignments.ts";
 import type { ResourceSpec } from "#core/model/services/service-spec.ts";
@@ -8,6 +8,7 @@ import {
   type ContainerEngine,
   type ContainerRequest,
   type DownloadProgress,
+  type EngineCheck,
   type EngineContainer,
   EngineError,
   type EngineErrorKind,
@@ -22,6 +23,7 @@ import {
   type RegistryLogin,
   type VolumeDriver,
 } from "#ports/container-engine.ts";
+import { FakeHealthMonitor } from "./fake-health-monitor.ts";
 
 export type FakeContainer = EngineContainer & {
   readonly request?: ContainerRequest;
@@ -30,13 +32,19 @@ export type FakeContainer = EngineContainer & {
 };
 export type EngineCall = keyof ContainerEngine;
 
-type Listener = { readonly onEvent: (event: EngineEvent) => void; readonly end: (error: Error) => void };
+type Listener = {
+  readonly label: string;
+  readonly onEvent: (event: EngineEvent) => void;
+  readonly end: (error: Error) => void;
+};
 
 export class FakeEngine implements ContainerEngine {
   startDelayMs = 0;
   readonly #clock: Clock;
   readonly #listeners = new Set<Listener>();
   readonly #faults = new Map<EngineCall, EngineError>();
+  readonly #imageChecks = new Map<string, EngineCheck>();
+  readonly #monitors = new Map<string, FakeHealthMonitor>();
   #count = 0;
   #pids = 0;
   readonly containersById = new Map<string, FakeContainer>();
@@ -50,9 +58,15 @@ export class FakeEngine implements ContainerEngine {
   readonly registryImages = new Set<string>();
   /** TCP ports that images declare, by reference. */
   readonly declaredPorts = new Map<string, readonly number[]>();
-  /** While true, pulls fail because the registry is unreachable. */
+  /** Images that the registry has only for another architecture. */
+  readonly foreignImages = new Set<string>();
+  /** What each program prints when it starts. */
+  outputAtStart = "";
+  /** Gives the result of an image's HEALTHCHECK. */
+  passesCheck: (container: FakeContainer) => boolean = () => true;
   /** Runs during each pull, which ends when it resolves. */
   duringPull: ((onProgress: (progress: DownloadProgress) => void) => Promise<void>) | undefined;
+  /** While true, pulls fail because the registry is unreachable. */
   isRegistryDown = false;
   /** Images whose containers ignore every signal except SIGKILL. */
   readonly stubborn = new Set<string>();
@@ -79,8 +93,13 @@ export class FakeEngine implements ContainerEngine {
       tags: [reference],
       createdAtMs,
       sizeBytes: 1,
-      hasHealthCheck: false,
+      hasHealthCheck: this.#imageChecks.has(reference),
     });
+  }
+
+  putImageWithCheck(reference: string, check: EngineCheck): void {
+    this.#imageChecks.set(reference, check);
+    this.putImage(reference);
   }
 
   /** Makes every call of this method fail with the given error until `heal` is called. */
@@ -113,6 +132,7 @@ export class FakeEngine implements ContainerEngine {
   /** Simulates `docker pause` and `docker unpause`. */
   setPaused(id: string, isPaused: boolean): void {
     this.containersById.set(id, { ...this.#requireContainer(id), state: isPaused ? "paused" : "running" });
+    this.#monitors.get(id)?.[isPaused ? "stop" : "resume"]();
     this.#emit({ kind: "container", action: isPaused ? "pause" : "unpause", containerId: id });
   }
 
@@ -123,8 +143,10 @@ export class FakeEngine implements ContainerEngine {
 
   /** Simulates that a container is removed from outside davit. */
   removeOutside(id: string): void {
+    const container = this.containersById.get(id);
+    this.#monitors.get(id)?.stop();
     this.containersById.delete(id);
-    this.#emit({ kind: "container", action: "destroy", containerId: id });
+    this.#emit({ kind: "container", action: "destroy", containerId: id }, container);
   }
 
   /** Simulates that the engine goes down: all event streams end with an error. */
@@ -139,6 +161,11 @@ export class FakeEngine implements ContainerEngine {
 
   get running(): readonly FakeContainer[] {
     return [...this.containersById.values()].filter((container) => container.state === "running");
+  }
+
+  /** The containers that run or are paused. */
+  get withProcess(): readonly FakeContainer[] {
+    return [...this.containersById.values()].filter(hasProcess);
   }
 
   // --- ContainerEngine implementation
@@ -163,8 +190,9 @@ export class FakeEngine implements ContainerEngine {
 
   async listContainers(label: string): Promise<readonly EngineContainer[]> {
     this.#recordCall("listContainers", label);
-    const [key = "", value = ""] = label.split("=");
-    return [...this.containersById.values()].filter((container) => container.labels[key] === value);
+    return [...this.containersById.values()]
+      .filter((container) => hasLabel(container, label))
+      .map(({ id, name, labels, state, imageId }) => ({ id, name, labels, state, imageId }));
   }
 
   async inspectContainer(id: string): Promise<EngineContainer | undefined> {
@@ -189,6 +217,7 @@ export class FakeEngine implements ContainerEngine {
       state: "created",
       imageId: this.localImages.get(image)?.id ?? `sha256:${image}`,
       exposedPorts: this.declaredPorts.get(image) ?? [],
+      ...this.#checkOf(request),
       request,
       configs,
     });
@@ -200,14 +229,22 @@ export class FakeEngine implements ContainerEngine {
     this.#recordCall("startContainer", id);
     const container = this.#requireContainer(id);
     if (container.state === "running") return;
-    const taken = this.running
+    if (container.state === "paused") throw new EngineError("conflict", "cannot start a paused container");
+    const taken = this.withProcess
       .flatMap((other) => other.request?.task.hostPorts ?? [])
       .find((port) => container.request?.task.hostPorts.some((own) => own.published === port.published));
     if (taken !== undefined)
       throw new EngineError("port_taken", `Bind for 0.0.0.0:${taken.published} failed: port is already allocated`);
     const startedAtMs = this.#clock.nowMs();
     if (this.startDelayMs > 0) await new Promise<void>((resolve) => this.#clock.after(this.startDelayMs, resolve));
-    this.containersById.set(id, { ...container, state: "running", startedAtMs, pid: ++this.#pids });
+    this.containersById.set(id, {
+      ...container,
+      state: "running",
+      startedAtMs,
+      pid: ++this.#pids,
+      output: container.output ?? this.outputAtStart,
+    });
+    this.#startMonitor(container);
     this.#emit({ kind: "container", action: "start", containerId: id });
   }
 
@@ -222,34 +259,40 @@ export class FakeEngine implements ContainerEngine {
   async stopContainer(id: string, graceMs?: number): Promise<void> {
     this.#recordCall("stopContainer", id);
     const container = this.containersById.get(id);
-    if (container?.state !== "running") return;
-    const isStubborn = this.stubborn.has(container.request?.task.container.image ?? "");
-    if (isStubborn) await this.#clock.sleep(graceMs ?? 10_000);
-    this.exit(id, isStubborn ? 137 : 143);
+    if (container === undefined || !hasProcess(container)) return;
+    if (container.state === "paused") this.setPaused(id, false);
+    this.signalOutside(id, 15);
+    if (!this.stubborn.has(container.request?.task.container.image ?? "")) return this.exit(id, 143);
+    await this.#clock.sleep(graceMs ?? 10_000);
+    this.#kill(id);
   }
 
   async killContainer(id: string): Promise<void> {
     this.#recordCall("killContainer", id);
-    if (this.containersById.get(id)?.state === "running") this.exit(id, 137);
+    this.#kill(id);
   }
 
   async removeContainer(id: string): Promise<void> {
     this.#recordCall("removeContainer", id);
+    this.#kill(id);
     if (this.containersById.has(id)) this.removeOutside(id);
   }
 
   async inspectNetwork(name: string): Promise<EngineNetwork | undefined> {
     this.#recordCall("inspectNetwork", name);
-    return this.networks.get(name);
+    const network = this.networks.get(name);
+    return network && { ...network, members: this.#membersOf(name) };
   }
 
   async createNetwork(name: string, subnet: string, options: Readonly<Record<string, string>>): Promise<void> {
     this.#recordCall("createNetwork", name);
+    if (this.networks.has(name)) throw new EngineError("conflict", `network with name ${name} already exists`);
     this.networks.set(name, { id: name, subnet, members: [], options });
   }
 
   async removeNetwork(name: string): Promise<void> {
     this.#recordCall("removeNetwork", name);
+    if (this.#membersOf(name).length > 0) throw new EngineError("failed", `network ${name} has active endpoints`);
     this.networks.delete(name);
   }
 
@@ -281,6 +324,8 @@ export class FakeEngine implements ContainerEngine {
     await this.duringPull?.(onProgress);
     this.logins.push(login);
     if (this.isRegistryDown) throw new EngineError("registry_unreachable", "dial tcp: no route to host");
+    if (this.foreignImages.has(reference))
+      throw new EngineError("wrong_platform", "no matching manifest for linux/amd64 in the manifest list entries");
     if (!this.registryImages.has(reference)) throw new EngineError("image_not_found", `${reference} not found`);
     this.putImage(reference);
     const image = this.localImages.get(reference);
@@ -294,6 +339,10 @@ export class FakeEngine implements ContainerEngine {
 
   async removeImage(reference: string): Promise<void> {
     this.#recordCall("removeImage", reference);
+    const id = this.localImages.get(reference)?.id;
+    const isLastName = [...this.localImages.values()].filter((image) => image.id === id).length === 1;
+    if (isLastName && this.containersById.values().some(({ imageId }) => imageId === id))
+      throw new EngineError("conflict", `unable to remove ${reference}: a container is using it`);
     this.localImages.delete(reference);
   }
 
@@ -306,7 +355,7 @@ export class FakeEngine implements ContainerEngine {
     return new Promise((_resolve, reject) => {
       this.#recordCall("events", label);
       signal.throwIfAborted();
-      const listener = { onEvent, end: reject };
+      const listener = { label, onEvent, end: reject };
       this.#listeners.add(listener);
       signal.addEventListener("abort", () => {
         this.#listeners.delete(listener);
@@ -318,7 +367,7 @@ export class FakeEngine implements ContainerEngine {
 
   async *logs(id: string): AsyncGenerator<LogChunk> {
     this.#recordCall("logs", id);
-    const text = this.containersById.get(id)?.output ?? "";
+    const text = this.#requireContainer(id).output ?? "";
     if (text !== "") yield { stream: "stdout", bytes: new TextEncoder().encode(text) };
   }
 
@@ -343,9 +392,43 @@ export class FakeEngine implements ContainerEngine {
     return container;
   }
 
+  #membersOf(network: string): EngineNetwork["members"] {
+    const started = this.withProcess.flatMap(({ id, request }) =>
+      request?.network === network && request.task.container.networkMode === undefined
+        ? { containerId: id, address: request.task.address, mac: "" }
+        : [],
+    );
+    return [...(this.networks.get(network)?.members ?? []), ...started];
+  }
+
+  #checkOf({ task: { container, health, imageCheck = [] } }: ContainerRequest): Pick<EngineContainer, "engineCheck"> {
+    const check = health.probe.kind === "image" ? this.#imageChecks.get(container.image) : undefined;
+    const overrides = Object.fromEntries(imageCheck.map((name) => [name, health[name]]));
+    return check === undefined ? {} : { engineCheck: { ...check, ...overrides } };
+  }
+
+  #startMonitor({ id, engineCheck }: FakeContainer): void {
+    if (engineCheck === undefined) return;
+    const monitor = new FakeHealthMonitor(this.#clock, engineCheck, {
+      passes: () => this.passesCheck(this.#requireContainer(id)),
+      onHealth: (engineHealth, hasEvent) => {
+        this.containersById.set(id, { ...this.#requireContainer(id), engineHealth });
+        if (hasEvent)
+          this.#emit({ kind: "container", action: `health_status: ${engineHealth.status}`, containerId: id });
+      },
+    });
+    this.#monitors.set(id, monitor);
+  }
+
+  #kill(id: string): void {
+    if (hasProcess(this.containersById.get(id))) this.stopOutside(id, 9, 137);
+  }
+
   #markExited(id: string, exitCode: number, more: Partial<FakeContainer>): void {
+    this.#monitors.get(id)?.stop();
+    const { pid: _pid, ...container } = this.#requireContainer(id);
     this.containersById.set(id, {
-      ...this.#requireContainer(id),
+      ...container,
       state: "exited",
       exitCode,
       finishedAtMs: this.#clock.nowMs(),
@@ -353,7 +436,16 @@ export class FakeEngine implements ContainerEngine {
     });
   }
 
-  #emit(event: EngineEvent): void {
-    for (const listener of this.#listeners) listener.onEvent(event);
+  #emit(event: EngineEvent & { kind: "container" }, container = this.containersById.get(event.containerId)): void {
+    for (const { label, onEvent } of this.#listeners) if (hasLabel(container, label)) onEvent(event);
   }
+}
+
+function hasProcess(container: EngineContainer | undefined): boolean {
+  return container?.state === "running" || container?.state === "paused";
+}
+
+function hasLabel(container: EngineContainer | undefined, label: string): boolean {
+  const [key = "", value = ""] = label.split("=");
+  return container?.labels[key] === value;
 }

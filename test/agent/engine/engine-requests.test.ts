@@ -285,9 +285,10 @@ describe("engine responses", () => {
     };
     const json = { Id: "ab", Name: "/web.1", Image: "sha256:1", Config: {}, State: state };
     expect(readContainer(json)).not.toHaveProperty("startedAtMs");
-    const health = { Status: "unhealthy", Log: [{ ExitCode: 1, Output: "refused\n" }] };
+    const health = { Status: "unhealthy", FailingStreak: 3, Log: [{ ExitCode: 1, Output: "refused\n" }] };
     expect(readContainer({ ...json, State: { ...state, Health: health } }).engineHealth).toEqual({
       status: "unhealthy",
+      failedChecks: 3,
       output: "HEALTHCHECK: exit code 1: refused",
     });
   });

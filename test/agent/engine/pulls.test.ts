@@ -122,7 +122,9 @@ describe("pull errors", () => {
     ["image_not_found", "manifest for web:v9 not found: manifest unknown: manifest unknown"],
     ["image_not_found", "repository registry.lab/web not found: name unknown: repository name not known to registry"],
     ["image_not_found", 'failed to resolve reference "docker.io/library/web:v9": docker.io/library/web:v9: not found'],
-    ["image_not_found", "no matching manifest for linux/arm64/v8 in the manifest list entries"],
+    // the registry has the image only for other architectures
+    ["wrong_platform", "no matching manifest for linux/arm64/v8 in the manifest list entries"],
+    ["wrong_platform", "no match for platform in manifest: not found"],
     // the registry is temporarily unavailable
     ["registry_unreachable", "Get https://10.0.0.1:5000/v2/: dial tcp 10.0.0.1:5000: connect: no route to host"],
     ["registry_unreachable", 'Get "https://registry.lab/v2/": net/http: TLS handshake timeout'],

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { HealthSpec } from "#core/model/services/service-spec.ts";
-import { AgentWorld, taskAssignmentOf, taskId } from "../agent-world.ts";
+import { AgentWorld, IMAGE, taskAssignmentOf, taskId } from "../agent-world.ts";
 
 const HEALTH: HealthSpec = {
   probe: { kind: "shell", command: "pg_isready" },
@@ -17,26 +17,15 @@ const FAILING = { ok: false, output: "no response" };
 
 async function started(changes: Partial<TaskAssignment>): Promise<AgentWorld> {
   const world = await new AgentWorld().start();
+  world.engine.putImageWithCheck(IMAGE, { ...HEALTH, argv: ["true"] });
   world.listeners = ["127.0.0.1:5432", "any:4369", "any:25672", "any:41234"];
   await world.assign(taskAssignmentOf(1, changes));
   return world;
 }
 
-async function startedWithImageCheck(): Promise<AgentWorld> {
-  const world = await started({ health: { ...HEALTH, probe: { kind: "image" } } });
-  await world.stop();
-  const [container = expect.fail()] = world.engine.running;
-  world.engine.containersById.set(container.id, {
-    ...container,
-    engineHealth: { status: "starting", output: "" },
-    engineCheck: { argv: ["true"], timeoutMs: 1_000 },
-  });
-  return await world.start();
-}
-
 test.each([
   ["file", () => started({ health: HEALTH })],
-  ["image", startedWithImageCheck],
+  ["image", () => started({ health: { ...HEALTH, probe: { kind: "image" } } })],
 ])("the check of the %s runs as soon as the program listens for clients", async (_, start) => {
   const world = await start();
   await world.clock.advance(15_000);

@@ -13,10 +13,11 @@ const ERROR_PATTERNS: readonly { readonly kind: EngineErrorKind; readonly patter
     pattern:
       /pull access denied|unauthorized|authentication required|authorization failed|no basic auth|access forbidden|token has expired|\bdenied:|(?<!permission )\bdenied$|access to the resource is denied|40[13] (unauthorized|forbidden)/i,
   },
+  { kind: "wrong_platform", pattern: /no matching manifest|no match for platform/i },
   {
     kind: "image_not_found",
     pattern:
-      /no such image|no matching manifest|manifest( for .*)? (unknown|not found)|not found: manifest|(repository|name|reference) .*not (found|known)|does not exist|: not found$/i,
+      /no such image|manifest( for .*)? (unknown|not found)|not found: manifest|(repository|name|reference) .*not (found|known)|does not exist|: not found$/i,
   },
   {
     kind: "registry_unreachable",

@@ -9,6 +9,7 @@ import type {
   ContainerState,
   EngineContainer,
   EngineEvent,
+  EngineHealth,
   EngineImage,
   NetworkMember,
   RegistrySettings,
@@ -33,7 +34,13 @@ export type ContainerInspectJson = {
     readonly Labels?: Readonly<Record<string, string>>;
     readonly Tty?: boolean;
     readonly Shell?: readonly string[] | null;
-    readonly Healthcheck?: { readonly Test?: readonly string[] | null; readonly Timeout?: number } | null;
+    readonly Healthcheck?: {
+      readonly Test?: readonly string[] | null;
+      readonly Timeout?: number;
+      readonly Interval?: number;
+      readonly Retries?: number;
+      readonly StartPeriod?: number;
+    } | null;
     /** Keyed by port and protocol: "8080/tcp". */
     readonly ExposedPorts?: Readonly<Record<string, unknown>> | null;
   };
@@ -54,6 +61,7 @@ export type ContainerInspectJson = {
     readonly FinishedAt: string;
     readonly Health?: {
       readonly Status: string;
+      readonly FailingStreak?: number;
       readonly Log?: readonly { readonly ExitCode: number; readonly Output: string }[] | null;
     };
   };
@@ -175,14 +183,18 @@ export function readContainer(json: ContainerInspectJson): EngineContainer {
   };
 }
 
-const DOCKER_CHECK_TIMEOUT_MS = 30_000;
+const DOCKER_CHECK_DEFAULTS = { timeoutMs: 30_000, intervalMs: 30_000, retries: 3 };
 
 function readCheck({ Config: { Healthcheck, Shell } }: ContainerInspectJson): EngineContainer["engineCheck"] {
   const [kind, ...words] = Healthcheck?.Test ?? [];
   if (kind !== "CMD" && kind !== "CMD-SHELL") return undefined;
+  const { Timeout = 0, Interval = 0, Retries = 0, StartPeriod = 0 } = Healthcheck ?? {};
   return {
     argv: kind === "CMD" ? words : [...(Shell ?? ["/bin/sh", "-c"]), ...words],
-    timeoutMs: (Healthcheck?.Timeout ?? 0) / NANOS_PER_MS || DOCKER_CHECK_TIMEOUT_MS,
+    timeoutMs: Timeout / NANOS_PER_MS || DOCKER_CHECK_DEFAULTS.timeoutMs,
+    intervalMs: Interval / NANOS_PER_MS || DOCKER_CHECK_DEFAULTS.intervalMs,
+    retries: Retries || DOCKER_CHECK_DEFAULTS.retries,
+    startPeriodMs: StartPeriod / NANOS_PER_MS,
   };
 }
 
@@ -197,7 +209,11 @@ function readHealth(json: ContainerInspectJson): EngineContainer["engineHealth"]
       : [`HEALTHCHECK: exit code ${lastCheck.ExitCode}`, lastCheck.Output.trim()]
           .filter((part) => part !== "")
           .join(": ");
-  return { status: health.Status as "starting" | "healthy" | "unhealthy", output: checkOutput };
+  return {
+    status: health.Status as EngineHealth["status"],
+    failedChecks: health.FailingStreak ?? 0,
+    output: checkOutput,
+  };
 }
 
 /** Converts the response of GET /images/{name}/json. */
