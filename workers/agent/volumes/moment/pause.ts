@@ -2,6 +2,7 @@
 // The copy then shows one moment.
 
 import { randomUUID } from "node:crypto";
+import process from "node:process";
 import { DavitError } from "#core/base/errors.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { MountingContainer } from "#ports/engine-volumes.ts";
@@ -9,7 +10,7 @@ import { isHolder, unitNames } from "../../host/program-names.ts";
 import { takeTurn } from "../base/container-turns.ts";
 import type { OperationContext, VolumeOperation } from "../base/operation.ts";
 import { runProgramOrThrow, runProgram } from "../base/program.ts";
-import { preparePause } from "./paused-container.ts";
+import { findProcess, pausedContainer } from "./paused-container.ts";
 import { unpause } from "./unpause.ts";
 
 /** How long it may take to resume the containers after the limit of a pause. */
@@ -71,7 +72,7 @@ async function startPause(
   { containerIds, timer, slices, limitMs }: PauseRequest,
   endTurn: () => void,
 ): Promise<() => Promise<number>> {
-  const containers = await Promise.all(containerIds.map((id) => preparePause(clock, id)));
+  const containers = await Promise.all(containerIds.map((id) => findProcess(clock, id)));
   const errorPrefix = "cannot pause the volume's containers";
   const schedule = [`--unit=${timer}`, `--on-active=${limitMs}ms`, "--timer-property=AccuracySec=100ms"];
   await runProgramOrThrow(errorPrefix, [
@@ -80,18 +81,21 @@ async function startPause(
     "--collect",
     ...schedule,
     ...slices.map((slice) => `--property=ExecStartPre=-${signalArgv(slice, "CONT").join(" ")}`),
-    "docker",
-    "unpause",
-    ...containerIds,
+    // A stop of the service waits for the helper, which could leave a container frozen if it were killed.
+    "--property=KillSignal=SIGCONT",
+    process.execPath,
+    "unpause-helper",
+    ...containers.map(({ id, pid }) => `${id}:${pid}`),
   ]);
   const startedMs = clock.bootMs();
   const endPause = async (): Promise<number> => {
     const results = await Promise.all([
-      ...containers.map(unpause),
+      ...containers.map((container) => unpause(pausedContainer(clock, container))),
       ...slices.map(async (slice) => (await runProgram(signalArgv(slice, "CONT"))).exitCode === 0),
     ]);
     const durationMs = Math.ceil(clock.bootMs() - startedMs);
-    if (results.every(Boolean)) await runProgram(["systemctl", "stop", `${timer}.timer`]);
+    // A helper that has started must end before the next pause begins.
+    await runProgram(["systemctl", "stop", ...(results.every(Boolean) ? [`${timer}.timer`] : []), `${timer}.service`]);
     return durationMs;
   };
   let ending: Promise<number> | undefined;
@@ -105,7 +109,6 @@ async function startPause(
     await runProgramOrThrow(errorPrefix, ["docker", "pause", ...containerIds]);
   };
   const paused = begin();
-  // The timer's own `docker unpause` hangs if the pause has caught the start of a command.
   const limit = clock.after(limitMs, () => void paused.then(end, end));
   pauseEnds.set(timer, end);
   await paused.catch(async (error: unknown) => {

@@ -7,11 +7,14 @@ import type { PausedContainer } from "./unpause.ts";
 
 const INSPECT_TIMEOUT_MS = 10_000;
 
+export type ContainerProcess = { readonly id: string; readonly pid: number };
+
 /** Call it before the pause, because Docker may not answer afterwards. Never rejects. */
-export async function preparePause(clock: Clock, id: string): Promise<PausedContainer> {
-  const inspect = async (field: string): Promise<string | undefined> =>
-    (await runDocker(clock, ["inspect", "--format", `{{.State.${field}}}`, id], INSPECT_TIMEOUT_MS))?.output;
-  const pid = Number(await inspect("Pid"));
+export async function findProcess(clock: Clock, id: string): Promise<ContainerProcess> {
+  return { id, pid: Number(await inspect(clock, id, "Pid")) };
+}
+
+export function pausedContainer(clock: Clock, { id, pid }: ContainerProcess): PausedContainer {
   return {
     unpause: async (timeoutMs) => {
       const result = await runDocker(clock, ["unpause", id], timeoutMs);
@@ -19,7 +22,7 @@ export async function preparePause(clock: Clock, id: string): Promise<PausedCont
       return result.exitCode === 0 ? "resumed" : "refused";
     },
     // Without an answer, it still counts as paused.
-    isPaused: async () => ((await inspect("Paused")) ?? "true") === "true",
+    isPaused: async () => ((await inspect(clock, id, "Paused")) ?? "true") === "true",
     setFrozen: (isFrozen) => {
       try {
         writeFreezer(freezerPathOf("", id, pid), isFrozen);
@@ -28,6 +31,10 @@ export async function preparePause(clock: Clock, id: string): Promise<PausedCont
       }
     },
   };
+}
+
+async function inspect(clock: Clock, id: string, field: string): Promise<string | undefined> {
+  return (await runDocker(clock, ["inspect", "--format", `{{.State.${field}}}`, id], INSPECT_TIMEOUT_MS))?.output;
 }
 
 /** Resolves with undefined if the command has not ended in time. */
