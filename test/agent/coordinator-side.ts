@@ -42,6 +42,7 @@ export class CoordinatorSide {
   applied: number[] = [];
   routesApplied: number[] = [];
   routes: Routes["sections"] = {};
+  readonly pauses: number[] = [];
   heartbeats = 0;
   leaseMs = LEASE_MS;
   edge: Node["edge"];
@@ -93,6 +94,7 @@ export class CoordinatorSide {
       routes: () => ({ revision: this.revision, sections: this.routes }),
       routesUpdateCache: new RoutesUpdateCache(),
       onReadyForRoutes: (session) => session.sendRoutes(),
+      onPause: (_, remainingMs) => this.pauses.push(remainingMs),
       events: {
         onHeartbeat: () => {
           this.heartbeats++;

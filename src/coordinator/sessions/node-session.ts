@@ -102,6 +102,7 @@ export type SessionContext = {
   readonly routesUpdateCache: RoutesUpdateCache;
   /** Called when the agent has received the last routes update. The owner should then call `sendRoutes` soon. */
   readonly onReadyForRoutes: (session: NodeSession) => void;
+  readonly onPause: (id: NodeId, remainingMs: number) => void;
 };
 
 export class NodeSession {
@@ -262,6 +263,8 @@ export class NodeSession {
         return events.onMetrics(id, frame);
       case "activity":
         return events.onActivity(id, frame);
+      case "pause":
+        return this.#context.onPause(id, frame.remainingMs);
       case "shuttingDown":
         return events.onShuttingDown(id, true);
       case "applied":
@@ -332,6 +335,10 @@ export class NodeSession {
   /** Reports to a node that is shutting down how many of its tasks are still moving to other nodes. */
   sendMovingTaskCount(tasks: number): void {
     if (this.#closeReason === undefined) this.#stream.send({ type: "shutdownProgress", tasks });
+  }
+
+  sendPause(remainingMs: number): void {
+    if (this.#closeReason === undefined) this.#stream.send({ type: "pause", remainingMs });
   }
 
   /** Notes that a call of `sendAssignments` is due. If a heartbeat arrives first, the session makes that call itself. */

@@ -6,6 +6,7 @@ import { type ConnectionFailure, DavitError, NodeConnectionError, reasonOf } fro
 import { asId, type NodeId } from "#core/base/ids.ts";
 import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import { nodesWith } from "#core/facts/volumes/copies.ts";
+import { nodeSupports } from "#core/model/features.ts";
 import type { Change, Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { Timer } from "#ports/clock.ts";
@@ -14,6 +15,7 @@ import type { Random } from "#ports/random.ts";
 import { RoutesUpdateCache } from "../documents/routes-updates.ts";
 import { AssignmentsThrottle } from "./assignments-throttle.ts";
 import { NodeSession, type SessionContext } from "./node-session.ts";
+import { PauseRelay } from "./pause-relay.ts";
 import { RoutesThrottle } from "./routes-throttle.ts";
 
 /**
@@ -47,7 +49,7 @@ export type SessionsInput = {
   readonly random: Random;
   readonly reconnectMs: ReconnectPolicy;
   readonly state: () => State;
-  readonly context: Omit<SessionContext, "onReadyForRoutes" | "routesUpdateCache">;
+  readonly context: Omit<SessionContext, "onReadyForRoutes" | "onPause" | "routesUpdateCache">;
   readonly onConnected: (id: NodeId) => void;
   /** Returns the reason why no session may stay open now, or undefined if sessions are allowed. */
   readonly pauseReason: () => string | undefined;
@@ -65,6 +67,7 @@ export class Sessions {
     this.#input = input;
     this.#routesThrottle = new RoutesThrottle(input.context.clock);
     this.#assignmentsThrottle = new AssignmentsThrottle(input.context.clock);
+    const pauses = new PauseRelay(input.context.clock, (remainingMs) => this.#sendPause(remainingMs));
     this.#context = {
       ...input.context,
       events: {
@@ -79,6 +82,7 @@ export class Sessions {
       },
       routesUpdateCache: new RoutesUpdateCache(),
       onReadyForRoutes: (session) => this.#routesThrottle.add([session]),
+      onPause: (id, remainingMs) => pauses.record(id, remainingMs),
     };
   }
 
@@ -176,6 +180,11 @@ export class Sessions {
   /** Reports to a node that is shutting down how many of its tasks are still moving to other nodes. */
   sendMovingTaskCount(id: NodeId, taskCount: number): void {
     this.#connections.get(id)?.session?.sendMovingTaskCount(taskCount);
+  }
+
+  #sendPause(remainingMs: number): void {
+    for (const [id, { session }] of this.#connections)
+      if (nodeSupports(this.#input.state(), id, "pauseReports")) session?.sendPause(remainingMs);
   }
 
   /** Sends changed routes to all nodes. */

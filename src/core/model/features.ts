@@ -65,6 +65,8 @@ export const FIRST_PROTOCOL = {
   listeningReports: 10,
   /** The ingress holds requests while the only task of a route is replaced. */
   heldRequests: 10,
+  /** Agents ignore health checks that fail during a pause on another node. */
+  pauseReports: 11,
 } as const;
 
 export type Feature = keyof typeof FIRST_PROTOCOL;

@@ -16,7 +16,7 @@ import type { StoredVote, VoteAction } from "../pair/vote-store.ts";
  * The protocol version of this build. It increases with each feature that older agents would misread (see
  * model/features.ts). An agent reports its own version in `NodeStatus.protocol`.
  */
-export const PROTOCOL_VERSION = 10;
+export const PROTOCOL_VERSION = 11;
 /**
  * The version of the handshake. Both sides refuse any other. It changes only if sessions with older versions become
  * impossible.
@@ -244,6 +244,11 @@ export type ActivityFrame = {
   readonly waiting: readonly ServiceId[];
   readonly active: readonly ServiceId[];
 };
+/**
+ * Says for how long containers stay paused at most, or 0 if none is paused any more. An agent reports that for its node,
+ * and the coordinator for the cluster.
+ */
+export type PauseFrame = { readonly type: "pause"; readonly remainingMs: number };
 /** Announces that the agent's host is shutting down. The agent then waits a limited time for `shutdownProgress` frames. */
 export type ShuttingDownFrame = { readonly type: "shuttingDown" };
 /**
@@ -298,6 +303,7 @@ export type AgentFrame =
   | NodeReportFrame
   | NodeMetricsFrame
   | ActivityFrame
+  | PauseFrame
   | ShuttingDownFrame
   | ConfigRequest
   | KeptImagesRequest
@@ -314,6 +320,7 @@ export type CoordinatorFrame =
   | ConfigPart
   | ConfigUnavailable
   | KeptImagesFrame
+  | PauseFrame
   | ShutdownProgressFrame
   | ByeFrame;
 export type Frame = AgentFrame | CoordinatorFrame;

@@ -2,6 +2,8 @@
 
 /** The longest pause of a volume's containers, for a backup, an export or a second copy. */
 export const MAX_PAUSE_MS = 10_000;
+/** With the time to resume the containers. A longer pause is not davit's own, or has failed to end. */
+export const MAX_EXPECTED_PAUSE_MS = MAX_PAUSE_MS + 5_000;
 
 /** What the earlier attempts of a backup have done. `sinceMs` is the start of the first, by the node's clock. */
 export type EarlierAttempts = { readonly sinceMs: number; readonly pauses: number };

@@ -113,6 +113,7 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
     dataWaitReason: () => undefined,
     leaseLeftMs: () => 0,
     watchdog: { problem: () => undefined, hasKilled: () => false },
+    undisturbedMs: Infinity,
     isProcessAlive: () => true,
     portScanOf: () => undefined,
     describePortOwner: () => undefined,

@@ -43,6 +43,7 @@ import { EngineOutageMonitor } from "../tasks/engine-outage.ts";
 import { EngineView } from "../tasks/engine-view.ts";
 import { EngineWatch, type EngineListener } from "../tasks/engine-watch.ts";
 import { createContainer } from "../tasks/execute.ts";
+import { Pauses } from "../tasks/pauses.ts";
 import { PortWatcher } from "../tasks/port-watcher.ts";
 import { Prober } from "../tasks/prober.ts";
 import type { AgentIdentity } from "../tasks/reconciler-ports.ts";
@@ -95,6 +96,7 @@ export class AgentCore implements SharedSessionState {
   readonly #ports: AgentPorts;
   readonly #configs: ConfigStore;
   readonly #secrets: SecretStore;
+  readonly #pauses: Pauses;
   readonly #fence: TaskFence;
   readonly #reconciler: Reconciler;
   readonly #engineWatch: EngineWatch;
@@ -139,6 +141,7 @@ export class AgentCore implements SharedSessionState {
       confirmedBootMs: () => this.lease.confirmedBootMs,
     });
     this.lightSleep = ports.freezer && this.#createLightSleep(ports.freezer);
+    this.#pauses = new Pauses(ports.clock, (remainingMs) => this.sendFrame({ type: "pause", remainingMs }));
     this.#reconciler = this.#createReconciler(ports, identity);
     this.#outage = this.#createOutage(ports);
     this.#conditions = this.#createConditionMonitor(ports);
@@ -163,7 +166,7 @@ export class AgentCore implements SharedSessionState {
   #createReconciler(ports: AgentPorts, identity: AgentIdentity): Reconciler {
     const probes = this.lightSleep?.guardProbes(ports.probes) ?? ports.probes;
     const portWatcher = new PortWatcher(ports.sockets, ports.clock, () => this.#reconciler.wake());
-    const prober = new Prober(probes, portWatcher, ports.clock, () => this.#reconciler.wake());
+    const prober = new Prober(probes, portWatcher, ports.clock, () => this.#reconciler.wake(), this.#pauses);
     return new Reconciler({
       ...ports,
       ...identity,
@@ -172,6 +175,7 @@ export class AgentCore implements SharedSessionState {
       runs: this.runs,
       prober,
       portWatcher,
+      pauses: this.#pauses,
       configs: this.#configs,
       secrets: this.#secrets,
       configSource: () => this.#configFetcher(),
@@ -307,11 +311,13 @@ export class AgentCore implements SharedSessionState {
   #createEngineListener(): EngineListener {
     return {
       resume: (wasUnavailable) => {
+        if (wasUnavailable) this.#pauses.recordContainers(this.engineView.containers);
         // After a restart, Docker may have recreated its own firewall rules in front of davit's.
         if (wasUnavailable) this.#network.recheck();
         this.#reconciler.resume();
         this.#outage.recordRecovery();
       },
+      onEvent: (event) => this.#pauses.recordEvent(event),
       onFailure: (error) => this.#outage.recordFailure(error),
       pause: () => this.#reconciler.pause(),
       wake: () => this.#reconciler.wake(),
@@ -416,6 +422,10 @@ export class AgentCore implements SharedSessionState {
   setEvictedImages(imageIds: ReadonlySet<string>): void {
     this.engineView.evictedImageIds = imageIds;
     this.#reconciler.wake();
+  }
+
+  onClusterPause(remainingMs: number): void {
+    this.#pauses.recordClusterPause(remainingMs);
   }
 
   onKeptImages(images: readonly string[]): void {

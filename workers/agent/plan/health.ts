@@ -3,9 +3,8 @@
 
 import { localDataOf } from "#core/facts/volumes/task-data.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import type { HealthSpec } from "#core/model/services/service-spec.ts";
 import { firstProtocolWithProbe } from "#core/protocol/agent-features.ts";
-import { DEFAULT_START_INTERVAL_MS, MAX_CHECK_WAIT_MS } from "./check-times.ts";
+import { hasFailedUndisturbed, imageCheckToRun } from "./image-check.ts";
 import { addressOf } from "./shared-network.ts";
 import type { ReadinessInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
@@ -19,29 +18,9 @@ export function probeOf(
   run: TaskRun,
   container: ObservedContainer,
 ): { readonly probe?: ProbeTarget } {
-  const health = isProbedByAgent(assignment) ? assignment.health : earlyImageCheck(run, container);
-  if (health === undefined) return {};
-  return { probe: { ...targetOf(assignment, container.id, container.labels), health, pid: container.pid } };
-}
-
-/**
- * Docker runs an image's check only after a whole interval. Until it has passed, the agent runs it too, and counts only
- * a success. Traefik waits for Docker's own result, so an update must not stop the old task before that.
- */
-function earlyImageCheck(
-  run: TaskRun,
-  { engineHealth, engineCheck, labels }: ObservedContainer,
-): HealthSpec | undefined {
-  if (engineHealth?.status !== "starting" || engineCheck === undefined || run.hasPassedCheck === true) return undefined;
-  if (Object.keys(labels).some((name) => name.startsWith("traefik."))) return undefined;
-  return {
-    probe: { kind: "command", argv: engineCheck.argv },
-    timeoutMs: engineCheck.timeoutMs,
-    intervalMs: MAX_CHECK_WAIT_MS,
-    startIntervalMs: DEFAULT_START_INTERVAL_MS,
-    startPeriodMs: 0,
-    retries: 1,
-  };
+  const check = isProbedByAgent(assignment) ? { health: assignment.health } : imageCheckToRun(run, container);
+  if (check === undefined) return {};
+  return { probe: { ...targetOf(assignment, container.id, container.labels), ...check, pid: container.pid } };
 }
 
 /**
@@ -112,9 +91,11 @@ export function evaluateHealth(
     return { kind: "pending", reason: `this node's agent does not support '${kind}' health checks: run davit upgrade` };
   const engineHealth = kind === "image" ? container.engineHealth : undefined;
   if (engineHealth !== undefined) {
-    if (engineHealth.status === "unhealthy") return healthAfterFailure(assignment, run, engineHealth.output);
-    const hasPassed = engineHealth.status === "healthy" || verdict?.healthy === true || run.hasPassedCheck === true;
-    return hasPassed ? { kind: "healthy" } : healthBeforeResult(input, run);
+    if (engineHealth.status === "healthy" || verdict?.healthy === true) return { kind: "healthy" };
+    if (hasFailedUndisturbed(engineHealth, container, input.undisturbedMs))
+      return healthAfterFailure(assignment, run, engineHealth.output);
+    if (verdict !== undefined) return healthAfterFailure(assignment, run, verdict.output);
+    return run.hasPassedCheck === true ? { kind: "healthy" } : healthBeforeResult(input, run);
   }
   return awaitedPorts(assignment, run, container).length > 0
     ? { kind: "healthy" }

@@ -7,6 +7,7 @@ import { optionalField } from "#core/base/optional-field.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
+import { MAX_EXPECTED_PAUSE_MS } from "#core/protocol/moment-calls.ts";
 import { endAttemptOnExit } from "./container-exit.ts";
 import { containerRequest, HOSTNAME_LABEL } from "./container-request.ts";
 import { probeOf, evaluateHealth, skipsPortWait, withCheckResult } from "./health.ts";
@@ -53,12 +54,6 @@ export type TaskPlan = {
   /** True if the task is completely removed, so that its run record can be deleted. */
   readonly isRemoved?: true;
 };
-
-/**
- * How long a container may stay paused before it counts as unhealthy. davit itself pauses containers for up to 10 s to
- * sync a volume's copy on a second node.
- */
-const MAX_PAUSE_MS = 15_000;
 
 const SETTLED: TaskPlan = { operations: [], isConverged: true };
 
@@ -461,7 +456,7 @@ function planPaused(
   const run = pausedAtMs === previousRun.pausedAtMs ? previousRun : { ...previousRun, pausedAtMs };
   const plan = planHealth(input, assignment, run, container);
   if (plan.operations.length > 0) return plan;
-  const deadlineMs = pausedAtMs + MAX_PAUSE_MS;
+  const deadlineMs = pausedAtMs + MAX_EXPECTED_PAUSE_MS;
   if (input.nowMs < deadlineMs) return { ...plan, run, wakeAtMs: deadlineMs };
   const reason = `its container is paused: run docker unpause ${container.name} on its host`;
   return { ...plan, run: advanceRun(run, "running", input.nowMs, { healthy: false, reason }) };

@@ -173,6 +173,8 @@ export type PlanInput = {
   readonly connections: ReadonlyMap<TaskId, { readonly open: number; readonly atMs: number }>;
   /** The current health of each probed container, by container ID. */
   readonly healthResults: ReadonlyMap<string, HealthResult>;
+  /** For how long no container's pause has disturbed the health checks. */
+  readonly undisturbedMs: number;
   readonly isProcessAlive: (pid: number) => boolean;
   readonly portScanOf: (target: Omit<PortTarget, "isAwaited">) => PortScan | undefined;
   /**
@@ -194,7 +196,10 @@ export type PlanInput = {
 };
 
 /** What decides whether a running container is ready. */
-export type ReadinessInput = Pick<PlanInput, "healthResults" | "isProcessAlive" | "portScanOf" | "nowMs">;
+export type ReadinessInput = Pick<
+  PlanInput,
+  "healthResults" | "undisturbedMs" | "isProcessAlive" | "portScanOf" | "nowMs"
+>;
 
 /**
  * An action for the agent to execute. At most one operation per `resourceKey`
@@ -309,6 +314,8 @@ export type ProbeTarget = {
   readonly taskId: TaskId;
   readonly address: string;
   readonly health: HealthSpec;
+  /** The check has passed before this probing began, so the container has no start period any more. */
+  readonly hasPassed?: boolean;
   /** The process whose sockets tell when the program has started. */
   readonly pid?: number | undefined;
 };

@@ -183,6 +183,8 @@ export class AgentSession implements OpenSession {
         return this.#configFetcher.handleFrame(frame);
       case "keptImages":
         return this.#shared.onKeptImages(frame.images);
+      case "pause":
+        return this.#shared.onClusterPause(frame.remainingMs);
       case "shutdownProgress":
         return this.#shared.onTasksMoving(frame.tasks);
       case "bye":

@@ -24,7 +24,7 @@ export interface OpenSession {
   sendFrame(
     frame: Extract<
       AgentFrame,
-      { readonly type: "metrics" | "applied" | "activity" | "shuttingDown" | "keptImagesRequest" }
+      { readonly type: "metrics" | "applied" | "activity" | "pause" | "shuttingDown" | "keptImagesRequest" }
     >,
   ): void;
   /**
@@ -80,6 +80,8 @@ export interface SharedSessionState {
   onRoutesReceived(): void;
   /** Called during a host shutdown, with the number of tasks that are still moving to other nodes. */
   onTasksMoving(taskCount: number): void;
+  /** Called when a container on any node is paused or resumed. */
+  onClusterPause(remainingMs: number): void;
   /** Called with the images that the node must keep, in response to "keptImagesRequest". */
   onKeptImages(images: readonly string[]): void;
   /** Sends the received and applied versions, if there are any. */

@@ -27,6 +27,8 @@ export interface EngineListener {
   pause(): void;
   /** Called when an attempt to reach Docker has failed. */
   onFailure(error: unknown): void;
+  /** Called when an event arrives, before the cached state has it. */
+  onEvent(event: EngineEvent): void;
   /** Called when Docker's state has changed. */
   wake(): void;
 }
@@ -89,6 +91,7 @@ export class EngineWatch {
       connection.signal,
       () => void this.#enqueue(connection, () => this.#refreshAll(connection, onConnected)),
       (event) => {
+        this.#reconciler.onEvent(event);
         if (this.#view.applyDieEvent(event)) this.#reconciler.wake();
         void this.#enqueue(connection, () => this.#handleEvent(event));
       },

@@ -2,12 +2,14 @@
 // also gets early probes at growing intervals, so a fast service becomes ready without waiting for its first regular
 // probe. Early probes can make a container healthy sooner, but not unhealthy sooner. Early failures of network probes
 // are ignored. Command probes count at most one failure per interval, as in Docker, so a slow-starting database still
-// gets its full time. They run early only once the program listens.
+// gets its full time. They run early only once the program listens. A failure during a pause does not count.
 
+import { deepEqual } from "#core/base/canonical.ts";
 import type { HealthSpec } from "#core/model/services/service-spec.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import { nextCheckAgeMs } from "../plan/check-times.ts";
 import type { ProbeTarget, HealthResult } from "../plan/types.ts";
+import type { Pauses } from "./pauses.ts";
 
 /**
  * The schedule of early probes. The first runs after `firstMs`. Each further delay is a fraction of the
@@ -18,6 +20,10 @@ const EARLY_PROBE_SCHEDULE = {
   network: { firstMs: 10, ageFraction: 0.25 },
   command: { firstMs: 50, ageFraction: 1 },
 } as const;
+/** A probe that a pause may have disturbed is repeated after this time, so that a real failure is not found much later. */
+const DISTURBED_RETRY_MS = 2_000;
+/** Many pauses in a row must not keep a broken task alive. */
+const MAX_DISTURBED_MS = 60_000;
 /** The maximum length of the probe output that is kept. */
 export const MAX_PROBE_OUTPUT_CHARS = 4 * 1024;
 
@@ -46,6 +52,8 @@ type ProbeState = {
   failedAtAgeMs: number;
   probedAtAgeMs: number;
   hasSucceeded: boolean;
+  /** The container's age at the first failure during a pause, since its last success. */
+  disturbedAtAgeMs?: number | undefined;
 };
 
 export class Prober {
@@ -53,14 +61,22 @@ export class Prober {
   readonly #sockets: Sockets;
   readonly #clock: Clock;
   readonly #onVerdict: () => void;
+  readonly #pauses: Pick<Pauses, "undisturbedMs">;
   readonly #probeStates = new Map<string, ProbeState>();
   readonly #verdicts = new Map<string, HealthResult>();
 
-  constructor(runner: ProbeRunner, sockets: Sockets, clock: Clock, onVerdict: () => void) {
+  constructor(
+    runner: ProbeRunner,
+    sockets: Sockets,
+    clock: Clock,
+    onVerdict: () => void,
+    pauses: Pick<Pauses, "undisturbedMs"> = { undisturbedMs: Infinity },
+  ) {
     this.#runner = runner;
     this.#sockets = sockets;
     this.#clock = clock;
     this.#onVerdict = onVerdict;
+    this.#pauses = pauses;
   }
 
   /** The verdicts by container ID. A container without an entry has no verdict yet. */
@@ -68,11 +84,11 @@ export class Prober {
     return this.#verdicts;
   }
 
-  /** Starts probing these targets and stops probing all others. */
+  /** Starts probing these targets and stops probing all others. The probing of a target starts over if its check changes. */
   sync(targets: readonly ProbeTarget[]): void {
-    const targetIds = new Set(targets.map(({ containerId }) => containerId));
+    const checks = new Map(targets.map(({ containerId, health }) => [containerId, health]));
     for (const [id, state] of this.#probeStates) {
-      if (targetIds.has(id)) continue;
+      if (deepEqual(checks.get(id), state.target.health)) continue;
       state.timer.cancel();
       this.#probeStates.delete(id);
       this.#verdicts.delete(id);
@@ -90,7 +106,7 @@ export class Prober {
       failures: 0,
       failedAtAgeMs: 0,
       probedAtAgeMs: 0,
-      hasSucceeded: false,
+      hasSucceeded: target.hasPassed === true,
     });
   }
 
@@ -102,14 +118,24 @@ export class Prober {
       state.timer = this.#clock.after(Math.min(waitMs, this.#nextDelayMs(state)), () => void this.#runProbe(id));
       return;
     }
+    const startAgeMs = this.#ageMs(state);
     const result = await this.#runner.probe(state.target);
     // Probing may have been stopped or restarted while this probe ran.
     if (this.#probeStates.get(id) !== state) return;
     const wasHealthy = this.#verdicts.get(id)?.healthy;
-    this.#recordResult(state, result);
+    const isDisturbed = !result.ok && this.#isDisturbed(state, startAgeMs);
     state.probedAtAgeMs = this.#ageMs(state);
-    state.timer = this.#clock.after(this.#nextDelayMs(state), () => void this.#runProbe(id));
+    if (isDisturbed) state.disturbedAtAgeMs ??= state.probedAtAgeMs;
+    else this.#recordResult(state, result);
+    const delayMs = Math.min(this.#nextDelayMs(state), isDisturbed ? DISTURBED_RETRY_MS : Infinity);
+    state.timer = this.#clock.after(delayMs, () => void this.#runProbe(id));
     if (this.#verdicts.get(id)?.healthy !== wasHealthy) this.#onVerdict();
+  }
+
+  /** Whether a pause may have caused the failure of the probe that has just ended. */
+  #isDisturbed(state: ProbeState, startAgeMs: number): boolean {
+    const hasMetPause = this.#pauses.undisturbedMs < this.#ageMs(state) - startAgeMs;
+    return hasMetPause && startAgeMs - (state.disturbedAtAgeMs ?? startAgeMs) < MAX_DISTURBED_MS;
   }
 
   /** Returns how much longer a command waits for the program to listen. */
@@ -124,6 +150,7 @@ export class Prober {
     if (result.isSkipped === true) return;
     if (result.ok) {
       state.failures = 0;
+      state.disturbedAtAgeMs = undefined;
       state.hasSucceeded = true;
       this.#verdicts.set(containerId, { healthy: true, output: "" });
       return;

@@ -33,6 +33,7 @@ import type { SecretStore } from "../state/secret-store.ts";
 import type { EngineView } from "./engine-view.ts";
 import { execute, writeSentFiles } from "./execute.ts";
 import { LogSaver } from "./log-saver.ts";
+import type { Pauses } from "./pauses.ts";
 import type { PortWatcher } from "./port-watcher.ts";
 import type { Prober } from "./prober.ts";
 import type { AgentIdentity, ReconcilerPorts } from "./reconciler-ports.ts";
@@ -49,6 +50,7 @@ type ReconcilerParts = {
   readonly runs: RunStore;
   readonly prober: Prober;
   readonly portWatcher: PortWatcher;
+  readonly pauses: Pauses;
   readonly configs: ConfigStore;
   readonly secrets: SecretStore;
   /** Returns which tasks the node's network is configured for. */
@@ -171,6 +173,7 @@ export class Reconciler {
       canCountConnections: this.#context.connectionCounter !== undefined,
       connections: this.#connectionCounts,
       healthResults: prober.verdicts,
+      undisturbedMs: this.#context.pauses.undisturbedMs,
       isProcessAlive: this.#context.isProcessAlive,
       portScanOf: (target) => this.#context.portWatcher.scanOf(target),
       busyResourceKeys: new Set(this.#operationsByResourceKey.keys()),

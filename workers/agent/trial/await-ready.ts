@@ -59,6 +59,7 @@ function watchReadiness({ clock, probes, sockets }: ReadinessPorts, task: TaskAs
       const input: ReadinessInput = {
         nowMs: clock.nowMs(),
         healthResults: prober.verdicts,
+        undisturbedMs: Infinity,
         // The container is inspected for `STAY_READY_MS` more, which finds an exit that is reported late.
         isProcessAlive: () => true,
         portScanOf: (target) => portWatcher.scanOf(target),
