@@ -213,7 +213,21 @@ test("the backup that a new cluster has restored counts, until the volume's data
   await shop.run("volume restore shop_data --yes");
   expect(await shop.run("volume ls")).toMatch(/shop_db +5 h.* ago/);
   expect(await shop.run("status")).not.toContain("without a backup");
+  await shop.run("volume backup shop_data --verify");
+  expect((await shop.view()).verifiedAt).toBeDefined();
   shop.serving.backend.model.lose(asId("n1"));
   await shop.run("volume forget shop_data");
   expect((await shop.view()).restoredFrom).toBeUndefined();
+});
+
+test("--verify names the restored backup if the volume's own repository is another one", async () => {
+  const shop = await BackedUpShop.deploy();
+  shop.snapshots = [{ id: "01d0", atMs: shop.serving.backend.model.nowMs - HOUR_MS }];
+  await shop.work();
+  await shop.run("volume restore shop_data --yes");
+  const { volume } = shop.serving.backend.model.state;
+  for (const one of volume.values()) volume.set(one.id, { ...one, backup: { repository: "n2:/srv/other" } });
+  await expect(shop.serving.client("POST /v1/volumes/{ref}/backup/verify", { ref: "shop_data" })).rejects.toThrow(
+    "its only backup, 01d0, is in n2:/srv/kept",
+  );
 });

@@ -2,6 +2,7 @@
 // a coordinator restart. `VolumeBackupController` executes runs. Pure.
 
 import { putBackupRecord } from "../../backups/ownership.ts";
+import { restoredBackupOf } from "../../backups/protection.ts";
 import { backupRecordOf, repositoryOf } from "../../backups/volume-backups.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
@@ -80,12 +81,24 @@ export function verifyBackup({ ref, worldOf }: BackupCommandInput): Command<Volu
   return (state, context) => {
     const { volume, node } = resolveDataSource(state, { ref, worldOf }, "try a restore of");
     const before = backupRecordOf(state, volume.id);
-    if (before.lastBackup === undefined)
-      throw new DavitError("conflict", `cannot try a restore of ${volume.name}: it has no backup yet`, {
-        hint: `make one: davit volume backup ${volume.name}`,
-      });
+    if (before.lastBackup === undefined) checkHasOtherBackup(volume, before);
     return requestRun(before, volume, { kind: "verify", nodeId: node.id }, context);
   };
+}
+
+/** A backup that this coordinator has not made can be verified if it is in the volume's repository, whose login it has. */
+function checkHasOtherBackup(volume: Volume, record: VolumeBackup): void {
+  const backup = record.newerBackup ?? restoredBackupOf(record);
+  const repository = repositoryOf(volume, record);
+  if (backup !== undefined && backup.repository === repository) return;
+  const reason =
+    backup === undefined
+      ? "it has no backup yet"
+      : `its only backup, ${backup.snapshot}, is in ${backup.repository}, which is not set as its repository`;
+  const to = repository === undefined ? ` --to ${backup?.repository ?? "NODE:/PATH"}` : "";
+  throw new DavitError("conflict", `cannot try a restore of ${volume.name}: ${reason}`, {
+    hint: `make one: davit volume backup ${volume.name}${to}`,
+  });
 }
 
 export type RestoreInput = BackupCommandInput & {
