@@ -34,7 +34,8 @@ export function advanceTask(model: WorldModel, task: Task): void {
       : { limitsOf: task.specVersion };
     state.taskStatus.set(task.id, { ...status, ...changes });
   } else if (status.state === "running" && status.healthy === undefined) {
-    if (nowMs - status.stateAtMs >= (template?.settleMs ?? 0))
+    // The image `hanging` never becomes healthy.
+    if (nowMs - status.stateAtMs >= (template?.settleMs ?? 0) && image !== "hanging")
       state.taskStatus.set(task.id, { ...status, healthy: true });
   }
 }

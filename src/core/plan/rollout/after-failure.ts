@@ -5,7 +5,7 @@ import { deepEqual } from "../../base/canonical.ts";
 import { failedAttempts } from "../../facts/services/tasks.ts";
 import { localDataOf } from "../../facts/volumes/task-data.ts";
 import type { ServiceVersion } from "../../model/records.ts";
-import type { Rollout } from "../../model/services/rollout.ts";
+import type { PauseCause, Rollout } from "../../model/services/rollout.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts";
 
@@ -21,24 +21,36 @@ export function defaultFailureResponse(
   snapshot: ServiceSnapshot,
   rollout: Rollout,
   version: ServiceVersion,
+  cause: PauseCause | undefined,
 ): FailureResponse {
   const isPrevious = version.version === rollout.fromVersion;
   const hasWorked = version.stable || (isPrevious && rollout.wasHealthy === true);
   if (!hasWorked || view.mustComplete(snapshot.service)) return { kind: "pause", note: "" };
+  const noteOf = (reason: string): string => `; davit did not go back to version ${version.version}, because ${reason}`;
   const pause = (reason: string, mayChange = false): FailureResponse => ({
     kind: "pause",
-    note: `; davit did not go back to version ${version.version}, because ${reason}`,
+    note: noteOf(reason),
     isDataNewer: true,
     mayChange,
   });
   const withData = snapshot.tasks.filter((task) => mayHaveRun(task) && hasData(view, task));
   const writers = withData.filter(({ record }) => record.specVersion === rollout.toVersion);
-  const starting = writers.filter(({ isActive, isHealthy, status }) => isActive && !isHealthy && isUp(status?.state));
+  const starting = writers.filter(isStarting);
   if (starting.length > 0)
     return pause(
       "the new task still runs, and may be converting its data",
       starting.every(({ status }) => failedAttempts(status) > 0),
     );
+  const isNewTaskStarting = snapshot.tasks.some(
+    (task) => task.record.specVersion === rollout.toVersion && isStarting(task),
+  );
+  if (cause === "no_progress" && isNewTaskStarting && view.canReachOtherData(snapshot.version))
+    return {
+      kind: "pause",
+      note: noteOf(
+        `the new task still runs, and may be migrating another service's data. If it becomes healthy, run davit rollout resume ${snapshot.service.name}`,
+      ),
+    };
   const suspects = (
     isPrevious ? writers : withData.filter(({ record }) => record.specVersion > version.version)
   ).filter(({ record }) => !hasSameCodeAndData(snapshot.versionOf(record.specVersion), version));
@@ -51,6 +63,10 @@ export function defaultFailureResponse(
   )
     return pause("the new version may have changed the data, and the old one might damage it");
   return { kind: "rollback", version, writers: writers.filter(({ isActive, isHealthy }) => isActive && !isHealthy) };
+}
+
+function isStarting({ isActive, isHealthy, status }: EvaluatedTask): boolean {
+  return isActive && !isHealthy && isUp(status?.state);
 }
 
 function isUp(state: string | undefined): boolean {

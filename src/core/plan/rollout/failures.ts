@@ -130,7 +130,7 @@ function failRollout(
 ): void {
   const { service } = snapshot;
   const { nowMs } = builder.view;
-  const response = failureResponse(builder, snapshot, rollout);
+  const response = failureResponse(builder, snapshot, rollout, cause);
   if (response.kind === "pause") {
     if (response.mayChange === true && !isProgressDeadlineExceeded(builder.view, rollout, policy)) return;
     const state: RolloutState = service.isRollback ? "rollback_paused" : "paused";
@@ -166,7 +166,12 @@ function failRollout(
   if (!service.isRollback) removeUnplacedTasks(builder, snapshot, rollout);
 }
 
-function failureResponse(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): FailureResponse {
+function failureResponse(
+  builder: PlanBuilder,
+  snapshot: ServiceSnapshot,
+  rollout: Rollout,
+  cause?: PauseCause,
+): FailureResponse {
   const { service } = snapshot;
   const action = chosenFailureActionOf(snapshot.version.spec);
   if (service.isRollback || (action ?? "rollback") !== "rollback") return { kind: "pause", note: "" };
@@ -174,7 +179,7 @@ function failureResponse(builder: PlanBuilder, snapshot: ServiceSnapshot, rollou
   if (version === undefined) return { kind: "pause", note: blockedRollbackNote(builder, snapshot, rollout) };
   return action === "rollback"
     ? { kind: "rollback", version, writers: [] }
-    : defaultFailureResponse(builder.view, snapshot, rollout, version);
+    : defaultFailureResponse(builder.view, snapshot, rollout, version, cause);
 }
 
 /** Removes tasks of the failed version that still wait for a node. */

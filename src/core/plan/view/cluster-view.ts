@@ -17,6 +17,7 @@ import { leaseMsOf } from "../../facts/nodes/sites.ts";
 import { servicesAwaiting } from "../../facts/services/completion.ts";
 import { unmetDependency, findServiceByName, MAX_ROLLBACK_WAIT_MS } from "../../facts/services/dependencies.ts";
 import { runsOf } from "../../facts/services/jobs.ts";
+import { canReachOtherData } from "../../facts/services/reachable-data.ts";
 import { hasEverStarted, lastGoodVersion } from "../../facts/services/rollouts.ts";
 import { type Sidecar, sidecarsByMainId } from "../../facts/services/sidecars.ts";
 import {
@@ -425,6 +426,11 @@ export class ClusterView {
     this.#hasReadClusterState = true;
     this.#serviceUses ??= serviceUses(this.#world.state);
     return this.#serviceUses.get(name) ?? new Set();
+  }
+
+  canReachOtherData({ spec }: ServiceVersion): boolean {
+    this.#hasReadClusterState = true;
+    return canReachOtherData(this.#world.state, spec);
   }
 
   /** Whether other services start only after this one has completed. */
