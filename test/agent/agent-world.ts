@@ -77,6 +77,14 @@ export function taskAssignmentOf(number: number, changes: Partial<TaskAssignment
   };
 }
 
+/** Each listener is written like "any:80". */
+export function socketsOf(listeners: readonly string[]): readonly ListeningSocket[] {
+  return listeners.map((listener) => {
+    const [address = "", port] = listener.split(":");
+    return { port: `${port}/tcp`, address, inode: "1" };
+  });
+}
+
 /** Splits assignments into sections as the coordinator does. The serialised content serves as the hash. */
 export function sectionsOf(contents: readonly AssignmentSection[]): Assignments["sections"] {
   return Object.fromEntries(
@@ -109,6 +117,9 @@ export class AgentWorld {
   /** What every container listens on, such as "any:80". */
   listeners: readonly string[] = [];
   socketTableReads = 0;
+  /** What every program has done so far. */
+  work = { cpuMs: 0, readBytes: 0, diskBytes: 0 };
+  freeImageBytes = 0;
   /** Processes outside davit that use a host port, keyed like "8080/tcp". */
   readonly portOwners = new Map<string, string>();
   /** The resolv.conf path of each task. */
@@ -158,10 +169,7 @@ export class AgentWorld {
 
   #readSocketTable(): readonly ListeningSocket[] {
     this.socketTableReads += 1;
-    return this.listeners.map((listener) => {
-      const [address = "", port] = listener.split(":");
-      return { port: `${port}/tcp`, address, inode: "1" };
-    });
+    return socketsOf(this.listeners);
   }
 
   async start(): Promise<this> {
@@ -186,6 +194,8 @@ export class AgentWorld {
         sockets: { listeners: () => this.#readSocketTable(), counters: () => String(this.listeners.length) },
         isProcessAlive: (pid) => this.engine.withProcess.some((container) => container.pid === pid),
         runningContainerIds: () => new Set(this.engine.withProcess.map(({ id }) => id)),
+        readWork: () => this.work,
+        readFreeImageBytes: () => this.freeImageBytes,
         watchdog: this.watchdog,
         portOwners: () => (port) => this.portOwners.get(port),
         containerNetwork: {

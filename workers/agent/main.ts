@@ -11,6 +11,7 @@ import { ID_BYTES, idFromBytes } from "#core/base/ids.ts";
 import { BACKGROUND_WORK_FILE, runtimeVersion } from "#core/model/functions/function.ts";
 import type { MeshRoutes } from "#core/model/network/routes.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { tryRead } from "#disk/read-file.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { NetworkController } from "#ports/node-network.ts";
 import type { Verifier } from "#ports/signer.ts";
@@ -34,7 +35,8 @@ import { isProcessAlive, liveContainers } from "./host/live-containers.ts";
 import { lowerPriority } from "./host/low-priority.ts";
 import { NodeInfoReader } from "./host/node-info.ts";
 import { diskBytes, readBootId, readHostResources } from "./host/proc.ts";
-import type { HostResources } from "./host/resource-pressure.ts";
+import { readOwnListeners, readWork } from "./host/process-tree.ts";
+import type { Capacity, HostResources } from "./host/resource-pressure.ts";
 import { createSdNotify, type SdNotify } from "./host/sd-notify.ts";
 import { containerCounters } from "./host/usage.ts";
 import { DashboardTunnel } from "./http/dashboard-tunnel.ts";
@@ -291,6 +293,13 @@ function volumePortsOf({
   };
 }
 
+const PROCESS_READERS = {
+  sockets: { listeners: readListenersOfProcess, counters: readSocketCounters },
+  runningContainerIds: liveContainers,
+  isProcessAlive,
+  readWork,
+};
+
 function createTrials(
   { core, engine, facts }: AgentComponents,
   host: Pick<TrialPorts, "volumes" | "clock" | "clusterId">,
@@ -301,8 +310,9 @@ function createTrials(
     core,
     engine,
     probes: isolatedProbes(createProbeRunner(engine, host.clock), engine, runOnHost),
-    sockets: { listeners: readListenersOfProcess, counters: readSocketCounters },
+    sockets: PROCESS_READERS.sockets,
     readResources: () => readResources(facts, paths),
+    readOwnListeners,
     usedMemoryBytes: (container) => containerCounters("", container)?.memoryBytes ?? 0,
   });
 }
@@ -338,6 +348,7 @@ async function createComponents(
   const { controllers, ingress, relay } = createNetworkControllers(paths, engine, () => core.isConnected);
   const signer = await loadAgentSigner(`${paths.configDir}/agent.key`);
   const folders = await loadNodeFolders(paths.stateDir, clock, createHasher(), () => core);
+  const readImageDisk = (): Capacity => diskBytes(facts.imageDir ?? paths.stateDir);
   const core: AgentCore = await AgentCore.load(
     {
       engine,
@@ -357,9 +368,8 @@ async function createComponents(
       logStore,
       issuerKeys,
       probes: createProbeRunner(engine, clock),
-      sockets: { listeners: readListenersOfProcess, counters: readSocketCounters },
-      runningContainerIds: liveContainers,
-      isProcessAlive,
+      ...PROCESS_READERS,
+      readFreeImageBytes: () => tryRead(readImageDisk)?.free ?? 0,
       watchdog: new HostWatchdog({ run: runOnHost, engine, clock, log, runtimeDir: paths.runtimeDir }),
       portOwners: createPortOwnerLookup,
       containerNetwork: createContainerNetwork(engine, runOnHost, resolvConfDirectory(paths)),
@@ -375,7 +385,7 @@ async function createComponents(
     { nodeId, clusterId, bootId, version: packageJson.version, limits: poolLimits(cpus().length) },
   );
   const reporter = new HostReporter(core, facts, paths.stateDir);
-  const imagePruner = createImagePruner(core, engine, disk, () => diskBytes(facts.imageDir ?? paths.stateDir));
+  const imagePruner = createImagePruner(core, engine, disk, readImageDisk);
   const images = createNodeImages(core, { engine, signer, verifierOf, downloadDir: paths.stateDir });
   return { core, facts, reporter, imagePruner, engine, ingress, images, folders };
 }

@@ -372,7 +372,7 @@ export class Coordinator {
         newNonce: () => idFromBytes(random.bytes(ID_BYTES)),
         assignmentsOf: (id) => ({
           revision: queue.revision,
-          sections: this.#assignments.sectionsOf(queue.state, id, this.#taskIndex.tasksOf(id)),
+          sections: this.#assignments.sectionsOf(queue, id, this.#taskIndex.tasksOf(id)),
         }),
         statusOf: (taskId) => queue.state.taskStatus.get(taskId),
         routes: (node) => ({

@@ -7,6 +7,7 @@ import { routedVersionOf } from "#core/assignments/readiness-ports.ts";
 import { sentFileFields } from "#core/assignments/sent-files.ts";
 import { stoppingAssignment } from "#core/assignments/stopping-assignment.ts";
 import type { NodeId } from "#core/base/ids.ts";
+import { type SidecarIndex, sidecarsByMainId } from "#core/facts/services/sidecars.ts";
 import { usedConfigIds } from "#core/facts/services/used-configs.ts";
 import { isOnHoldFor } from "#core/facts/volumes/blocked-volumes.ts";
 import { otherCopiesOf } from "#core/facts/volumes/other-copies.ts";
@@ -29,6 +30,8 @@ type CacheEntry = {
   readonly section: Section;
 };
 
+type Committed = { readonly state: State; readonly revision: number };
+
 export type AssignmentDocumentsInput = {
   readonly hasher: Hasher;
   /** Decrypts a registry password. */
@@ -38,6 +41,7 @@ export type AssignmentDocumentsInput = {
 export class AssignmentDocuments {
   readonly #input: AssignmentDocumentsInput;
   readonly #cache = new WeakMap<Task, CacheEntry>();
+  #sidecars: { readonly revision: number; readonly index: SidecarIndex } | undefined;
 
   constructor(input: AssignmentDocumentsInput) {
     this.#input = input;
@@ -47,7 +51,7 @@ export class AssignmentDocuments {
    * Returns all sections of a node's assignments, or none if the node does not exist. `taskIds` are the tasks placed on
    * the node.
    */
-  sectionsOf(state: State, id: NodeId, taskIds: Iterable<string>): AssignmentSections {
+  sectionsOf({ state, revision }: Committed, id: NodeId, taskIds: Iterable<string>): AssignmentSections {
     const sections = new Map<string, Section>();
     const node = state.node.get(id);
     if (node === undefined) return sections;
@@ -56,13 +60,13 @@ export class AssignmentDocuments {
     for (const taskId of taskIds) {
       const task = state.task.get(taskId);
       if (task === undefined) continue;
-      const { key, section } = this.#taskEntry(state, task);
+      const { key, section } = this.#taskEntry(state, revision, task);
       sections.set(key, section);
     }
     return sections;
   }
 
-  #taskEntry(state: State, task: Task): CacheEntry {
+  #taskEntry(state: State, revision: number, task: Task): CacheEntry {
     const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
     const routedVersion = routedVersionOf(state, task);
     const volumeFacts = task.volumes.flatMap((name) => volumeFactsOf(state, task, name));
@@ -76,7 +80,8 @@ export class AssignmentDocuments {
       cached.volumeFacts.every((fact, index) => fact === volumeFacts[index])
     )
       return cached;
-    const assignment = taskAssignment(state, task);
+    if (this.#sidecars?.revision !== revision) this.#sidecars = { revision, index: sidecarsByMainId(state) };
+    const assignment = taskAssignment(state, task, this.#sidecars.index);
     const section = this.#toHashedSection(task.desired === "running" ? assignment : stoppingAssignment(assignment));
     const entry = { key: taskSectionKey(task.id), version, routedVersion, keptHostnames, volumeFacts, section };
     this.#cache.set(task, entry);

@@ -348,6 +348,10 @@ export class NodeTaskIndex {
         case "service":
           if (change.op === "put") serviceIds.add(change.record.id);
           break;
+        // Tasks with data are told when their version has worked.
+        case "serviceVersion":
+          if (change.op === "put") serviceIds.add(change.record.serviceId);
+          break;
         // All four have a volume's ID as their key.
         case "volume":
         case "volumePin":

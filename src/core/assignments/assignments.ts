@@ -7,13 +7,14 @@ import { optionalField } from "../base/optional-field.ts";
 import { ownValue } from "../base/own-value.ts";
 import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
 import { leaseMsOf } from "../facts/nodes/sites.ts";
-import { mainServiceOf, sidecarsByMainId } from "../facts/services/sidecars.ts";
+import { mainServiceOf, type SidecarIndex, sidecarsByMainId } from "../facts/services/sidecars.ts";
 import { taskLeaseMs } from "../facts/services/tasks.ts";
 import { hadGenerationOn, hadHistoryOn, isOnHoldFor } from "../facts/volumes/blocked-volumes.ts";
 import { copyOn, createdNodesOf, pinOf } from "../facts/volumes/copies.ts";
 import { lastingHostnameOf } from "../facts/volumes/hostnames.ts";
 import { otherCopiesOf } from "../facts/volumes/other-copies.ts";
 import { mountedVolumeName } from "../facts/volumes/per-replica-volumes.ts";
+import { localDataOf } from "../facts/volumes/task-data.ts";
 import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
 import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/functions/function.ts";
 import { bindablePorts } from "../model/network/published-port.ts";
@@ -62,8 +63,13 @@ export function nodeAssignment(state: State, node: Node): NodeAssignment {
 /**
  * Builds a task's section, with everything that the agent needs to run it without the coordinator. `awaits` lists the
  * ports on which the task must listen to be ready. With `onlyPrepare`, the container is created but not started yet.
+ * A caller with many tasks passes `sidecars`, because finding them reads all services.
  */
-export function taskAssignment(state: State, task: Task): TaskAssignment {
+export function taskAssignment(
+  state: State,
+  task: Task,
+  sidecars: SidecarIndex = sidecarsByMainId(state),
+): TaskAssignment {
   const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
   invariant(version !== undefined, `task ${task.id} has no spec version ${task.specVersion}`);
   invariant(
@@ -76,7 +82,7 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     task,
     withDueTime(state, task, spec, withGenericResources(template, task.generic ?? {})),
   );
-  const lastingHostname = lastingHostnameOf(state, task, spec, sidecarsByMainId(state).get(task.serviceId) ?? []);
+  const lastingHostname = lastingHostnameOf(state, task, spec, sidecars.get(task.serviceId) ?? []);
   const mainService = mainServiceOf(template);
   return {
     kind: "task",
@@ -107,6 +113,8 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     ...leaseOf(template),
     ...optionalField("drainMs", drainMsOf(task, spec)),
     ...(task.startCause === "update" && chosenFailureActionOf(spec) === undefined && { watchesData: true }),
+    ...(version.stable &&
+      localDataOf(container, Object.keys(task.imageVolumes ?? {})).length > 0 && { hasVersionWorked: true }),
     ...(mainService === undefined ? {} : { mainService }),
     ...(lastingHostname && { lastingHostname }),
     address: task.address,

@@ -75,6 +75,8 @@ export type TaskAssignment = {
   readonly watchesExposedPorts?: true;
   /** The agent reports `dataCheck`. */
   readonly watchesData?: true;
+  /** Only for a task with data: its version has been healthy, so this start converts nothing. */
+  readonly hasVersionWorked?: true;
   /** The watched ports without which the task does not become healthy, even if its health check passes. */
   readonly requiredPorts?: readonly number[];
   /**

@@ -8,7 +8,7 @@ import { trialName } from "#core/model/volumes/verification.ts";
 import type { TrialStart } from "#core/protocol/verify-calls.ts";
 import { createSubstitute, findOtherData } from "#workers/agent/trial/substitutes.ts";
 import { Trials } from "#workers/agent/trial/trials.ts";
-import { AgentWorld, taskAssignmentOf } from "../agent-world.ts";
+import { AgentWorld, socketsOf, taskAssignmentOf } from "../agent-world.ts";
 import { LocalNode } from "../volumes/local-node.ts";
 
 const NAME = trialName("v".repeat(25));
@@ -41,6 +41,8 @@ class TrialNode {
   readonly trials: Trials;
   /** Whether the program of the trial listens, and passes its check. */
   isServing = true;
+  liveListeners: readonly string[] = [];
+  trialListeners: readonly string[] = ["any:80"];
 
   constructor(world: AgentWorld) {
     const { core, engine, clock } = world;
@@ -56,13 +58,14 @@ class TrialNode {
       volumes: { ...this.disk.volumes, containersUsing },
       probes: { probe: async () => ({ ok: this.isServing, output: "refused" }) },
       sockets: {
-        listeners: () => (this.isServing ? [{ port: "80/tcp", address: "any", inode: "1" }] : []),
+        listeners: () => socketsOf(this.isServing ? this.trialListeners : []),
         counters: () => undefined,
       },
       readResources: () => ({
         memoryBytes: capacity(this.free.memoryBytes),
         fileSystems: [{ path: "/", bytes: capacity(this.free.diskBytes), inodes: capacity(GIB) }],
       }),
+      readOwnListeners: () => socketsOf(this.liveListeners),
       usedMemoryBytes: () => GIB,
     });
   }
@@ -141,6 +144,21 @@ test.each([
     expect(await node.run(serveLate, ["web"])).toMatchObject([{ kind: "started" }]);
   },
 );
+
+test.each([
+  ["failed", "nowhere", ["any:3306"], []],
+  ["failed", "only for SSH", ["any:22", "any:3306"], ["any:22"]],
+  ["failed", "only with a temporary server", ["any:3306"], ["127.0.0.1:3306"]],
+  ["started", "on the same ports", ["any:22", "any:3306"], ["any:22", "any:3306"]],
+  ["started", "on its own address", ["10.210.1.10:3306"], ["127.0.0.1:3306"]],
+  ["started", "on other random and local ports", ["any:41234", "127.0.0.1:9000"], ["any:50001"]],
+])("a trial without a check has %s if its program listens %s", async (kind, _, live, trial) => {
+  const node = await nodeWith(writer(1));
+  node.liveListeners = live;
+  node.trialListeners = trial;
+  const reason: unknown = expect.stringContaining("it does not listen on port 3306, as the running service does");
+  expect(await node.run()).toMatchObject([{ kind, ...(kind === "failed" && { reason }) }]);
+});
 
 test("a post_start hook that fails makes the start of a trial fail", async () => {
   const node = await nodeWith(writer(1, {}, { postStart: [{ argv: ["migrate"], env: {} }] }));

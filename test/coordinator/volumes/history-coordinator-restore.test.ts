@@ -56,7 +56,9 @@ test("a restored coordinator tells a task's node that the volume is on hold, unt
   const { state } = cluster.shop.world;
   const documents = new AssignmentDocuments({ hasher: simHasher, decrypt: (text) => text });
   const isOnHold = (): boolean =>
-    JSON.stringify([...documents.sectionsOf(state, asId("n1"), state.task.keys())]).includes("isOnHold");
+    JSON.stringify([...documents.sectionsOf({ state, revision: 1 }, asId("n1"), state.task.keys())]).includes(
+      "isOnHold",
+    );
   expect(isOnHold()).toBe(false);
   cluster.setReady("n2", false);
   await cluster.restore(copyState(state));

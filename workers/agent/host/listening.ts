@@ -197,9 +197,8 @@ export function createPortOwnerLookup(
  * any time, and that must not abort the search.
  */
 function processOf(inode: string): string | undefined {
-  const linkTarget = `socket:[${inode}]`;
   const pids = readdirSync("/proc").filter((name) => /^\d+$/.test(name));
-  const pid = pids.find((id) => descriptorsOf(id).some((descriptor) => isLinkTo(descriptor, linkTarget)));
+  const pid = pids.find((id) => socketInodesOf(id).includes(inode));
   if (pid === undefined) return undefined;
   return `${tryRead(() => readFileSync(`/proc/${pid}/comm`, "utf8").trim()) ?? "a process"} (pid ${pid})`;
 }
@@ -210,10 +209,8 @@ export function cgroupOf(process: string): string | undefined {
   return pid === undefined ? undefined : tryRead(() => readFileSync(`/proc/${pid}/cgroup`, "utf8"));
 }
 
-function descriptorsOf(pid: string): readonly string[] {
-  return tryRead(() => readdirSync(`/proc/${pid}/fd`).map((name) => `/proc/${pid}/fd/${name}`)) ?? [];
-}
-
-function isLinkTo(path: string, target: string): boolean {
-  return tryRead(() => readlinkSync(path)) === target;
+export function socketInodesOf(pid: string): readonly string[] {
+  return (tryRead(() => readdirSync(`/proc/${pid}/fd`)) ?? []).flatMap(
+    (name) => /^socket:\[(\d+)\]$/.exec(tryRead(() => readlinkSync(`/proc/${pid}/fd/${name}`)) ?? "")?.[1] ?? [],
+  );
 }

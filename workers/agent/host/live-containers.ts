@@ -29,8 +29,13 @@ export function isProcessAlive(pid: number, procDir: string = "/proc"): boolean 
  * only its main thread has exited, so the thread count is checked too.
  */
 function hasExited(stat: string): boolean {
-  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+  const fields = statFieldsOf(stat);
   return stat === "" || (fields[0] === "Z" && Number(fields[THREAD_COUNT_FIELD_INDEX]) <= 1);
+}
+
+/** Returns the fields of /proc/PID/stat that follow the program's name, which can contain any character. */
+export function statFieldsOf(stat: string): readonly string[] {
+  return stat.slice(stat.lastIndexOf(")") + 2).split(" ");
 }
 
 function readIfAlive(path: string): string {

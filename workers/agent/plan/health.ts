@@ -109,7 +109,10 @@ function healthBeforeResult({ nowMs }: ReadinessInput, { status }: TaskRun): Hea
   return nowMs < wakeAtMs ? { kind: "pending", wakeAtMs } : { kind: "pending", reason: WAIT_REASON };
 }
 
-/** A container that has never been healthy may be importing or repairing its data. A stop would leave half of it. */
+/**
+ * A container that has never been healthy may be importing or repairing its data. A stop would leave half of it.
+ * hung-start.ts decides how long it may take.
+ */
 function healthAfterFailure(assignment: TaskAssignment, run: TaskRun, output: string): Health {
   const wasHealthy = run.hasPassedCheck === true || run.status.healthy === true;
   if (wasHealthy || !hasData(assignment, run)) return { kind: "unhealthy", output };

@@ -4,13 +4,14 @@
 import type { TaskFailureCause } from "#contract/base/constants.ts";
 import { startFailureCause } from "#core/facts/services/docker-errors.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import { splitDigest } from "#core/model/services/image.ts";
 import { watchdogKillReason } from "./plan-lease.ts";
 import { startFailureReason } from "./reasons.ts";
 import { afterResize } from "./resize.ts";
 import { advanceRun, markStartFailed, endAttempt, isFinalState } from "./transitions.ts";
 import type { ImageInspection, Operation, Outcome, PlanInput, DescribePortOwner, TaskRun } from "./types.ts";
 
-const NO_SPACE_PATTERN = /no space left on device/i;
+export const NO_SPACE_PATTERN = /no space left on device/i;
 
 export type OutcomeContext = Pick<PlanInput, "watchdog"> & {
   readonly nodeName: string;
@@ -94,6 +95,10 @@ function pullFailureReason(image: string, outcome: Extract<Outcome, { ok: false 
       if (image.includes("@"))
         return `image ${image} was not found: its registry may have deleted this digest. Push it again, or deploy the tag's current image with davit deploy --pull`;
       return `image ${image} was not found: check its name and tag, or push it`;
+    case "wrong_platform": {
+      const platform = /no matching manifest for (\S+)/.exec(outcome.reason)?.[1];
+      return `image ${splitDigest(image).name} is not built for ${platform === undefined ? "" : `${platform}, `}the architecture of ${nodeName}: use an image that is, or name its architecture with 'platform' so that it runs on a matching node`;
+    }
     case "registry_denied":
       return `image ${image}: its registry refused (${outcome.reason}); it does not exist there, or needs \`davit registry login\``;
     case "registry_unreachable":

@@ -163,7 +163,14 @@ function prepareImage(input: PlanInput, assignment: TaskAssignment, run: TaskRun
   const inspection = input.images.get(image);
   const resourceKey = `image/${image}`;
   const origin = assignment.resolvedFrom === undefined ? {} : ({ isDigestOfTag: true } as const);
-  const pull = needsOperation({ kind: "pull", pool: "pull", resourceKey, image, ...origin });
+  const pull = needsOperation({
+    kind: "pull",
+    pool: "pull",
+    resourceKey,
+    image,
+    ...origin,
+    ...(run.status.attempt > 1 && { isRetry: true }),
+  });
   const nodeName = input.node?.nodeName ?? "this node";
   if (inspection === undefined) return needsOperation({ kind: "inspectImage", pool: "inspect", resourceKey, image });
   switch (inspection.kind) {

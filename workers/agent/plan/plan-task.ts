@@ -11,6 +11,7 @@ import { MAX_EXPECTED_PAUSE_MS } from "#core/protocol/moment-calls.ts";
 import { endAttemptOnExit } from "./container-exit.ts";
 import { containerRequest, HOSTNAME_LABEL } from "./container-request.ts";
 import { probeOf, evaluateHealth, skipsPortWait, withCheckResult } from "./health.ts";
+import { watchFailingStart } from "./hung-start.ts";
 import { otherWriterReason, withImageVolumes } from "./image-volumes.ts";
 import { initialRun } from "./initial-run.ts";
 import { planDrain } from "./plan-drain.ts";
@@ -470,10 +471,13 @@ function withoutPause(run: TaskRun): TaskRun {
 function planHealth(
   input: PlanInput,
   assignment: TaskAssignment,
-  run: TaskRun,
+  previousRun: TaskRun,
   container: ObservedContainer,
 ): TaskPlan {
-  const health = evaluateHealth(input, assignment, run, container);
+  const { run, health } = watchFailingStart(input, assignment, container, {
+    run: previousRun,
+    health: evaluateHealth(input, assignment, previousRun, container),
+  });
   if (health.kind === "unhealthy") {
     const markedFailed = markUnhealthy(
       run,

@@ -53,6 +53,7 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
     quickExits: run.quickExits,
     retriedAtMs,
     ...((run.hasListenedBefore ?? run.status.isListening) && { hasListenedBefore: true }),
+    ...((run.hasPassedCheckBefore ?? run.hasPassedCheck) && { hasPassedCheckBefore: true }),
     ...(run.hasOpenedRequiredPorts && { hasOpenedRequiredPorts: true }),
   };
 }

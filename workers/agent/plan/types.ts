@@ -17,6 +17,7 @@ import type { NetworkState } from "#ports/node-network.ts";
 import type { BridgeMismatch } from "../engine/bridge-options.ts";
 import type { Watchdog } from "../fence/task-fence.ts";
 import type { ListeningSocket } from "../host/listening.ts";
+import type { WorkCounters } from "../host/process-tree.ts";
 
 /** The name of the Docker network that every task joins, and of its bridge interface. */
 export const BRIDGE = "davit0";
@@ -62,10 +63,21 @@ export type TaskRun = {
   readonly pausedAtMs?: number;
   /** The health check has passed in this attempt. */
   readonly hasPassedCheck?: true;
+  /** The health check has passed in an earlier attempt. */
+  readonly hasPassedCheckBefore?: true;
+  readonly startWatch?: StartWatch;
   /** The task has listened on its `requiredPorts`. Later attempts need not. */
   readonly hasOpenedRequiredPorts?: true;
   /** An earlier attempt has listened on an exposed port. */
   readonly hasListenedBefore?: true;
+};
+
+/** What a program whose check has not passed yet had done by `atMs`. The minutes are those in a row until then. */
+export type StartWatch = {
+  readonly atMs: number;
+  readonly work: WorkCounters;
+  readonly idleMinutes: number;
+  readonly minutesWithoutDiskWork: number;
 };
 
 /** The details of an exited container that the planner needs to report the reason. */
@@ -176,6 +188,8 @@ export type PlanInput = {
   /** For how long no container's pause has disturbed the health checks. */
   readonly undisturbedMs: number;
   readonly isProcessAlive: (pid: number) => boolean;
+  /** If absent, a container with data is never taken for hung. */
+  readonly readWork?: ((pid: number) => WorkCounters | undefined) | undefined;
   readonly portScanOf: (target: Omit<PortTarget, "isAwaited">) => PortScan | undefined;
   /**
    * Returns the milliseconds left on a task's lease. `leaseMs` is the full length of that lease. If the result is 0 or
@@ -216,6 +230,8 @@ export type Operation = { readonly resourceKey: string; readonly taskId?: TaskId
       readonly image: string;
       /** Set if davit has looked up the digest for the tag. A user may write any digest beside a tag. */
       readonly isDigestOfTag?: true;
+      /** The pull is not for a task's first attempt. */
+      readonly isRetry?: true;
     }
   | { readonly kind: "inspectVolume"; readonly pool: "inspect"; readonly volume: string }
   | { readonly kind: "createVolume"; readonly pool: "change"; readonly volume: VolumeAssignment }

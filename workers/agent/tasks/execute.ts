@@ -25,6 +25,7 @@ import { BRIDGE, type ImageInspection, type Operation, type Outcome } from "../p
 import type { ConfigStore } from "../state/config-store.ts";
 import type { SecretStore } from "../state/secret-store.ts";
 import type { EngineView } from "./engine-view.ts";
+import type { FutilePulls } from "./futile-pulls.ts";
 import { runPostStart, runPreStop } from "./hooks.ts";
 import type { SlowDownloads } from "./slow-downloads.ts";
 
@@ -80,6 +81,7 @@ export type ExecuteContext = {
   /** Writes the agent's record of each task to disk. Called before a container is created, resized or removed. */
   readonly flushRunRecords: () => Promise<void>;
   readonly downloads: SlowDownloads;
+  readonly futilePulls: FutilePulls;
   /** Logs a failure that does not affect the outcome. */
   readonly warn: (text: string) => void;
 };
@@ -176,14 +178,20 @@ async function runImageOperation(
         ? fetchImage(operation.image, onProgress)
         : engine.pullImage(referenceToPull(operation), login, onProgress),
     );
+  const downloadWithRoom = async (): Promise<void> => {
+    try {
+      await download();
+    } catch (error) {
+      if (makeRoom === undefined || !reasonOf(error).includes("no space left on device")) throw error;
+      await makeRoom(true);
+      await download();
+    }
+  };
   // For a stored image, the node makes room when the coordinator offers it.
-  if (makeRoom !== undefined && !isClusterImage(operation.image)) await makeRoom();
-  try {
-    await download();
-  } catch (error) {
-    if (makeRoom === undefined || !reasonOf(error).includes("no space left on device")) throw error;
-    await makeRoom(true);
-    await download();
+  if (isClusterImage(operation.image)) await downloadWithRoom();
+  else {
+    await makeRoom?.();
+    await context.futilePulls.run(operation.image, operation.isRetry === true, downloadWithRoom);
   }
   return { ok: true, image: await inspectImage(context, operation.image, clock.nowMs()) };
 }

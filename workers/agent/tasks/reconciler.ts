@@ -32,6 +32,7 @@ import type { RunStore } from "../state/run-store.ts";
 import type { SecretStore } from "../state/secret-store.ts";
 import type { EngineView } from "./engine-view.ts";
 import { execute, writeSentFiles } from "./execute.ts";
+import { FutilePulls } from "./futile-pulls.ts";
 import { LogSaver } from "./log-saver.ts";
 import type { Pauses } from "./pauses.ts";
 import type { PortWatcher } from "./port-watcher.ts";
@@ -80,6 +81,7 @@ export class Reconciler {
   /** The last connection count of each draining task. */
   readonly #connectionCounts = new Map<TaskId, { readonly open: number; readonly atMs: number }>();
   readonly #downloads: SlowDownloads;
+  readonly #futilePulls: FutilePulls;
   #isRunning = false;
   #isScheduled = false;
   #timer: Timer | undefined;
@@ -87,6 +89,7 @@ export class Reconciler {
   constructor(context: ReconcilerContext) {
     this.#context = context;
     this.#downloads = new SlowDownloads(context.clock, () => this.wake());
+    this.#futilePulls = new FutilePulls(context.clock, () => context.readFreeImageBytes?.() ?? 0);
     this.#recorder = new StatusRecorder({
       ...context,
       serviceNameOf: (taskId) => context.assignments.tasks.get(taskId)?.serviceName,
@@ -175,6 +178,7 @@ export class Reconciler {
       healthResults: prober.verdicts,
       undisturbedMs: this.#context.pauses.undisturbedMs,
       isProcessAlive: this.#context.isProcessAlive,
+      readWork: this.#context.readWork,
       portScanOf: (target) => this.#context.portWatcher.scanOf(target),
       busyResourceKeys: new Set(this.#operationsByResourceKey.keys()),
       stoppingContainerIds: new Set(
@@ -250,6 +254,7 @@ export class Reconciler {
         withCgroup: (request) => this.#withCgroup(request),
         flushRunRecords: () => this.#context.runs.flush(),
         downloads: this.#downloads,
+        futilePulls: this.#futilePulls,
         warn: (text) => log.warn(text, { container: operation.kind === "stop" ? operation.containerId : undefined }),
       },
       operation,

@@ -1,15 +1,18 @@
-// Waits until the container of a trial is ready, by the same rules and probes as a task. It is never restarted.
+// Waits until the container of a trial is ready, by the same rules and probes as a task, and listens where the live
+// task does. It is never restarted.
 
 import { formatRoundedDuration } from "#core/facts/services/rollouts.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { EngineContainer } from "#ports/container-engine.ts";
 import type { AgentPorts } from "../control/agent-ports.ts";
+import type { ListeningSocket } from "../host/listening.ts";
 import { evaluateHealth, probeOf, withCheckResult } from "../plan/health.ts";
 import { planPorts } from "../plan/ports.ts";
 import { advanceRun, firstRun } from "../plan/transitions.ts";
 import type { ReadinessInput } from "../plan/types.ts";
 import { PortWatcher } from "../tasks/port-watcher.ts";
 import { Prober } from "../tasks/prober.ts";
+import { describeMissingListeners } from "./live-ports.ts";
 
 export const POLL_INTERVAL_MS = 250;
 /** A database may open its port before it reads its log, and end then. So a program must stay ready for this long. */
@@ -21,6 +24,8 @@ export type ReadinessPorts = Pick<AgentPorts, "engine" | "clock" | "probes" | "s
 type Wait = {
   readonly task: TaskAssignment;
   readonly containerId: string;
+  /** Those of the live task. */
+  readonly listeners: readonly ListeningSocket[];
   readonly limitMs: number;
   readonly signal: AbortSignal;
 };
@@ -38,13 +43,19 @@ export async function awaitReady(ports: ReadinessPorts, wait: Wait): Promise<str
     const container = await engine.inspectContainer(containerId);
     if (container === undefined) throw new Error("its container was removed");
     if (container.state !== "running") return `it ended with exit code ${container.exitCode}`;
-    const detail = watch.whyNotReady(container)?.slice(0, MAX_DETAIL_CHARS);
+    const detail =
+      watch.whyNotReady(container)?.slice(0, MAX_DETAIL_CHARS) ??
+      describeMissingListeners(wait.listeners, listenersOf(ports, container));
     if (detail === undefined) continue;
     unreadyAtMs = clock.bootMs();
     if (unreadyAtMs >= deadlineMs)
       return `it was not ready after ${formatRoundedDuration(limitMs)}, to which healthcheck.start_period adds: ${detail}`;
   }
   return undefined;
+}
+
+function listenersOf({ sockets }: ReadinessPorts, { pid }: EngineContainer): readonly ListeningSocket[] {
+  return pid === undefined ? [] : [...sockets.listeners(pid, "tcp"), ...sockets.listeners(pid, "tcp6")];
 }
 
 type ReadinessWatch = Disposable & { readonly whyNotReady: (container: EngineContainer) => string | undefined };

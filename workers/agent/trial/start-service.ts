@@ -8,12 +8,14 @@ import type { EngineContainer } from "#ports/container-engine.ts";
 import type { EngineVolumes } from "#ports/engine-volumes.ts";
 import type { AgentCore } from "../control/agent-core.ts";
 import { readLastLogLines } from "../engine/run-command.ts";
+import type { ListeningSocket } from "../host/listening.ts";
 import { diskPressure, type HostResources, memoryPressure } from "../host/resource-pressure.ts";
 import { HOSTNAME_LABEL } from "../plan/container-request.ts";
 import { BRIDGE } from "../plan/types.ts";
 import { runPostStart } from "../tasks/hooks.ts";
 import type { StartRequest } from "../volumes/base/operation.ts";
 import { awaitReady, POLL_INTERVAL_MS, type ReadinessPorts } from "./await-ready.ts";
+import { lastingListeners } from "./live-ports.ts";
 import { planTrial, type Trial, writesTo } from "./plan-trial.ts";
 import { createSubstitute, findOtherData } from "./substitutes.ts";
 
@@ -33,6 +35,8 @@ export type TrialPorts = ReadinessPorts & {
   readonly volumes: EngineVolumes;
   readonly clusterId: string;
   readonly readResources: () => HostResources;
+  /** Reads the TCP listeners of a program, without those of its sidecars or its host. */
+  readonly readOwnListeners: (pid: number) => readonly ListeningSocket[];
   readonly usedMemoryBytes: (container: EngineContainer) => number;
 };
 
@@ -53,7 +57,7 @@ export async function startService(
   const { core, engine, volumes } = ports;
   const live = core.engineView.container(core.readyContainerOf(task)?.id ?? "");
   // If the live task does not start either, a failure would say nothing about the backup.
-  if (live === undefined) return { kind: "skipped", reason: "its own task is not ready" };
+  if (live?.pid === undefined) return { kind: "skipped", reason: "its own task is not ready" };
   const trial = planTrial({
     ...request,
     task,
@@ -63,9 +67,14 @@ export async function startService(
     availableMemoryBytes: ports.readResources().memoryBytes.free,
   });
   if (trial.kind === "skipped") return trial;
+  const declared = [live.exposedPorts, task.watchedPorts, task.awaits?.declared].flatMap((list) => list ?? []);
+  const listeners = lastingListeners(ports.readOwnListeners(live.pid), declared);
   try {
     using guard = watchResources(ports);
-    return await runTrial(ports, trial, { ...request, signal: AbortSignal.any([request.signal, guard.signal]) });
+    return await runTrial(ports, trial, listeners, {
+      ...request,
+      signal: AbortSignal.any([request.signal, guard.signal]),
+    });
   } catch (error) {
     request.signal.throwIfAborted();
     return { kind: "skipped", reason: `the trial was given up: ${reasonOf(error)}` };
@@ -76,7 +85,12 @@ export async function startService(
   }
 }
 
-async function runTrial(ports: TrialPorts, trial: Trial, request: StartRequest): Promise<StartOutcome> {
+async function runTrial(
+  ports: TrialPorts,
+  trial: Trial,
+  listeners: readonly ListeningSocket[],
+  request: StartRequest,
+): Promise<StartOutcome> {
   const { core, engine, clock, volumes, clusterId } = ports;
   const { task, substitutes } = trial;
   const { restoredVolume, signal } = request;
@@ -93,7 +107,7 @@ async function runTrial(ports: TrialPorts, trial: Trial, request: StartRequest):
   );
   const failure =
     (await unlessAborted(hooks, signal)) ??
-    (await awaitReady(ports, { task, containerId, limitMs: startLimitMs(task, request), signal }));
+    (await awaitReady(ports, { task, containerId, listeners, limitMs: startLimitMs(task, request), signal }));
   await engine.killContainer(containerId);
   if (failure === undefined) {
     const reason = await findOtherData(volumes, restoredVolume, substitutes, startedAtMs);

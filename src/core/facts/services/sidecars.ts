@@ -31,11 +31,10 @@ export function mountSharedWithSidecars({ mounts }: ContainerSpec): string | und
 }
 
 export type Sidecar = { readonly service: Service; readonly template: TaskTemplate };
+export type SidecarIndex = ReadonlyMap<string, readonly Sidecar[]>;
 
 /** Returns the sidecars of each main service, by the main service's ID. */
-export function sidecarsByMainId(
-  state: Pick<State, "service" | "serviceVersion">,
-): ReadonlyMap<string, readonly Sidecar[]> {
+export function sidecarsByMainId(state: Pick<State, "service" | "serviceVersion">): SidecarIndex {
   const groups = new Map<string, Sidecar[]>();
   for (const service of state.service.values()) {
     const template = state.serviceVersion.get(versionKey(service.id, service.version))?.spec.template;
