@@ -68,7 +68,7 @@ async function inspect(id: string): Promise<EngineContainer> {
   return (await engine.inspectContainer(id)) ?? expect.fail("the container is gone");
 }
 
-async function exec(id: string, command: "true" | "false"): Promise<number> {
+async function exec(id: string, command: "true" | "test"): Promise<number> {
   return await (
     await engine.exec(id, { argv: [command], tty: false, stdin: false }, () => {})
   ).exited;
@@ -148,7 +148,7 @@ function testStarts(): void {
   test("a command returns its exit code, and new limits keep the process", async () => {
     const id = await run();
     const { pid } = await inspect(id);
-    expect([await exec(id, "true"), await exec(id, "false")]).toEqual([0, 1]);
+    expect([await exec(id, "true"), await exec(id, "test")]).toEqual([0, 1]);
     const { resources } = taskAssignmentOf(1);
     await engine.updateContainer(id, { ...resources, limits: { ...resources.limits, cpus: 0.5 } }, undefined);
     expect(await inspect(id)).toMatchObject({ state: "running", pid });

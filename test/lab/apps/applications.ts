@@ -283,6 +283,7 @@ export const APPLICATIONS: Readonly<Record<string, Application>> = {
     ask: async (project) => expect(await project.exec("app", "wget -qO- 127.0.0.1:8080")).toContain("version=v1"),
     afterDeploy: async (project) => expect((await project.run("status")).stdout).not.toMatch(/crashing.migrate/),
   },
+  "checked-image": redis(8_050),
   dns: {
     ask: async ({ address }) => {
       const resolver = new Resolver({ timeout: 10_000, tries: 1 });

@@ -12,7 +12,7 @@ beforeAll(async () => {
 }, TRIAL_MS);
 
 test.each(CHOSEN)(
-  "under davit, %s serves and keeps its data over an update, a restart, a reboot and a crash",
+  "under davit, %s serves and keeps its data over an update, a restart, a reboot, a crash and a backup",
   (name) => {
     expect(results[name]).toBe("works");
   },

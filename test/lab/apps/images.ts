@@ -13,10 +13,19 @@ type Image = {
   readonly command: readonly string[];
   readonly ports?: readonly string[];
   readonly volumes?: readonly string[];
+  /** The command of its HEALTHCHECK. */
+  readonly check?: readonly string[];
 };
 type Descriptor = { readonly mediaType: string; readonly size: number; readonly digest: string };
 
 const PHP: Image = { layers: ["php"], command: ["php-fpm", "-y", "/etc/php-fpm.conf"], ports: ["9000/tcp"] };
+const REDIS: Image = {
+  layers: ["redis"],
+  entrypoint: ["start-redis"],
+  command: ["redis-server", "--protected-mode", "no", "--dir", "/data", "--appendonly", "yes"],
+  ports: ["6379/tcp"],
+  volumes: ["/data"],
+};
 const IMAGES: Readonly<Record<string, Image>> = {
   base: { layers: ["php", "redis", "mariadb-client"], command: ["sh"] },
   nginx: { layers: ["nginx"], command: ["nginx", "-g", "daemon off;"], ports: ["80/tcp"] },
@@ -29,13 +38,8 @@ const IMAGES: Readonly<Record<string, Image>> = {
     ports: ["3306/tcp"],
     volumes: ["/var/lib/mysql"],
   },
-  redis: {
-    layers: ["redis"],
-    entrypoint: ["start-redis"],
-    command: ["redis-server", "--protected-mode", "no", "--dir", "/data", "--appendonly", "yes"],
-    ports: ["6379/tcp"],
-    volumes: ["/data"],
-  },
+  redis: REDIS,
+  checked: { ...REDIS, check: ["redis-cli", "-e", "ping"] },
   postgres: {
     layers: ["postgres"],
     entrypoint: ["start-postgres"],
@@ -69,7 +73,7 @@ function layersOf(image: Image): readonly string[] {
   return ["shell", ...image.layers];
 }
 
-async function request(lab: Lab, path: string, init: RequestInit): Promise<Response> {
+export async function request(lab: Lab, path: string, init: RequestInit): Promise<Response> {
   const ca = readFileSync(join(lab.directory, "registry", "ca.crt"), "utf8");
   const answer = await fetch(new URL(path, `https://${lab.registry}/v2/apps/`), { ...init, tls: { ca } });
   if (answer.ok || init.method === "HEAD") return answer;
@@ -96,6 +100,7 @@ function configOf(image: Image, version: number, layers: readonly Descriptor[]):
       Env: ["PATH=/usr/sbin:/usr/bin:/bin", `VER=${version}`],
       ExposedPorts: setOf(image.ports),
       Volumes: setOf(image.volumes),
+      Healthcheck: image.check && { Test: ["CMD", ...image.check] },
     },
     rootfs: { type: "layers", diff_ids: layers.map(({ digest }) => digest) },
   });

@@ -14,6 +14,8 @@ export type Verb = "deploy" | "restart" | "status" | "tasks" | "logs" | "remove"
 export type Platform = {
   readonly name: "compose" | "davit";
   readonly lab: Lab;
+  /** Absent for Docker Compose. */
+  readonly coordinator?: CoordinatorProcess;
   readonly hosts: readonly string[];
   /** The labels of a container that name its project and its service. */
   readonly labels: { readonly project: string; readonly service: string };
@@ -65,6 +67,7 @@ export async function startDavit(lab: Lab, kinds: readonly HostKind[]): Promise<
   return {
     name: "davit",
     lab,
+    coordinator,
     hosts: nodes,
     labels: { project: "davit.stack", service: "davit.service" },
     folderOf,

@@ -12,6 +12,7 @@ const RECOVERY_MS = 120_000;
 const MAX_PAUSE_MS = 3_000;
 
 type Container = { readonly host: string; readonly id: string; readonly service: string };
+type Inspection = { State: { StartedAt: string }; Mounts: { Name?: string; Destination: string; RW: boolean }[] };
 
 /** Repeats `attempt` until it does not throw. Throws its last error if the time runs out. */
 export async function eventually(attempt: () => Promise<unknown>): Promise<void> {
@@ -94,9 +95,13 @@ export class Project {
     return (await Promise.all(lists)).flat();
   }
 
-  async startedAtMs({ host, id }: Container): Promise<number> {
+  async inspect({ host, id }: Container): Promise<Inspection> {
     const answer = await fetch(`http://engine/containers/${id}/json`, { unix: this.platform.lab.engineSocket(host) });
-    return Date.parse(((await answer.json()) as { State: { StartedAt: string } }).State.StartedAt);
+    return (await answer.json()) as Inspection;
+  }
+
+  async startedAtMs(container: Container): Promise<number> {
+    return Date.parse((await this.inspect(container)).State.StartedAt);
   }
 
   /** Runs a command in a container of the service. */

@@ -1,10 +1,12 @@
-// Takes applications through a deployment, an update and a restart, then reboots and crashes their hosts, and asks them
-// for their data after each step. They share the hosts and the faults. One that fails is removed, and the others go on.
+// Takes applications through a deployment, an update and a restart, then reboots and crashes their hosts, and backs them
+// up. It asks them for their data after each step. They share the hosts and the faults. One that fails is removed, and the
+// others go on.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
 import { type Application, APPLICATIONS } from "./applications.ts";
+import { backUpUnderWrites } from "./backups.ts";
 import { pushImages } from "./images.ts";
 import type { Platform } from "./platforms.ts";
 import { eventually, Project, PROJECTS } from "./project.ts";
@@ -111,6 +113,21 @@ async function runFaults({ lab, hosts, untilLost }: Platform, entries: readonly 
   }
 }
 
+async function runBackups({ coordinator }: Platform, entries: readonly Entry[]): Promise<void> {
+  if (coordinator === undefined) return;
+  for (const entry of entries) {
+    const { app, project, words } = entry;
+    await takeStep(entry, "backup", async () => {
+      await backUpUnderWrites(project, coordinator, async () => {
+        const word = `backup-${words.length}`;
+        await app.store?.(project, word);
+        words.push(word);
+      });
+      await app.ask(project, words);
+    });
+  }
+}
+
 /** Takes the platform down at the end. */
 export async function runTrial(platform: Platform, names: readonly string[]): Promise<Results> {
   try {
@@ -127,6 +144,7 @@ export async function runTrial(platform: Platform, names: readonly string[]): Pr
     });
     await Promise.all(workers);
     await runFaults(platform, entries);
+    await runBackups(platform, entries);
     return Object.fromEntries(entries.map(({ project, failure }) => [project.name, failure ?? "works"]));
   } finally {
     await platform.down();

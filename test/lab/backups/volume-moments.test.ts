@@ -5,10 +5,10 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import type { SnapshotView } from "#contract/volumes/backups.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
-import { quoteArgv } from "#ssh/base/quote.ts";
 import { BINARY, type Cluster, joinNodes, startCluster, waitUntil } from "../harness/cluster.ts";
 import { pushProgram } from "../harness/images/talker-image.ts";
 import { testLab } from "../harness/lab.ts";
+import { runBeforeProgram } from "../harness/run-before.ts";
 import { runOrThrow } from "../harness/run-command.ts";
 import { LabStack, type ServiceText } from "../harness/stack.ts";
 
@@ -80,12 +80,7 @@ async function pauseCount(node = "n1"): Promise<number> {
   return Number(await lab.on(node, `docker events --since 1 --until 0s ${filters} | wc -l`));
 }
 
-/** On n1, runs `script` before each call of the program whose arguments contain `text`. */
-function runBefore(program: string, text: string, script: string): Promise<string> {
-  const lines = ["#!/bin/sh", `case "$*" in *"${text}"*) ${script};; esac`, `exec /usr/bin/${program} "$@"`];
-  const path = `/usr/local/bin/${program}`;
-  return lab.on("n1", `${quoteArgv(["printf", "%s\\n", ...lines])} > ${path}; chmod +x ${path}`);
-}
+const runBefore = (program: string, text: string, script: string) => runBeforeProgram(lab, "n1", program, text, script);
 
 /** Starts a backup, and keeps it in its pause until n1 has the file /run/go. */
 async function catchPause(): Promise<void> {

@@ -13,6 +13,7 @@ export class ProjectFolder extends LabStack {
     super(cluster, name);
     const { dataDir } = cluster.coordinator;
     this.path = join(dataDir, name);
+    mkdirSync(this.path, { recursive: true });
     if (!existsSync(join(dataDir, "davit"))) symlinkSync(BINARY, join(dataDir, "davit"));
   }
 
