@@ -38,7 +38,8 @@ async function main(argv: readonly string[]): Promise<number> {
     }
     case "unpause-helper": {
       const { runUnpauseHelper } = await import("#workers/agent/volumes/moment/unpause-helper.ts");
-      return await runUnpauseHelper(argv.slice(1));
+      const { createSystemClock } = await import("#system/clock.ts");
+      return await runUnpauseHelper(createSystemClock(), argv.slice(1));
     }
     case "match-lines": {
       const { runLineMatcher } = await import("#coordinator/monitoring/line-matcher.ts");

@@ -77,7 +77,7 @@ async function exec(id: string, command: "true" | "test"): Promise<number> {
 const actions = () => events.map(({ action }) => action);
 const untilEvent = (action: string, count = 1) =>
   host.until(`the event ${action}`, () => actions().filter((one) => one === action).length >= count);
-const failsWith = (kind: string, call: Promise<unknown>) => expect(call).rejects.toMatchObject({ kind });
+const expectFailure = (kind: string, call: Promise<unknown>) => expect(call).rejects.toMatchObject({ kind });
 
 export function testEngineBehaviours(open: () => EngineHost): void {
   let following: AbortController;
@@ -129,9 +129,9 @@ function testStarts(): void {
 
   test("a taken name, a missing image and a missing network are refused", async () => {
     await create();
-    await failsWith("name_taken", create());
-    await failsWith("image_not_found", create("absent:1", 2));
-    await failsWith("not_found", run(IMAGES.plain, 3, {}, { network: "absent" }));
+    await expectFailure("name_taken", create());
+    await expectFailure("image_not_found", create("absent:1", 2));
+    await expectFailure("not_found", run(IMAGES.plain, 3, {}, { network: "absent" }));
   });
 
   test("a host port is taken until its container ends, also during a pause", async () => {
@@ -139,7 +139,7 @@ function testStarts(): void {
     const first = await run(IMAGES.plain, 1, changes);
     await host.setPaused(first, true);
     const second = await create(IMAGES.plain, 2, changes);
-    await failsWith("port_taken", engine.startContainer(second));
+    await expectFailure("port_taken", engine.startContainer(second));
     expect((await inspect(second)).state).toBe("created");
     await engine.removeContainer(first);
     await run(IMAGES.plain, 3, changes);
@@ -167,7 +167,7 @@ function testEnds(): void {
     expect(ended.pid).toBeUndefined();
     expect(actions()).toEqual(["create", "start", "die"]);
     expect(await logOf(id)).toBe("ready\n");
-    await failsWith("conflict", exec(id, "true"));
+    await expectFailure("conflict", exec(id, "true"));
   });
 
   test.each<[string, string, (id: string) => Promise<void>, number[], number]>([
@@ -188,8 +188,8 @@ function testEnds(): void {
     expect(actions()).toEqual(["create", "start", "kill", "die", "destroy"]);
     expect(await engine.inspectContainer(id)).toBeUndefined();
     for (const call of ["stopContainer", "killContainer", "removeContainer"] as const) await engine[call](id);
-    await failsWith("not_found", engine.startContainer(id));
-    await failsWith("not_found", logOf(id));
+    await expectFailure("not_found", engine.startContainer(id));
+    await expectFailure("not_found", logOf(id));
   });
 }
 
@@ -200,8 +200,8 @@ function testPauses(): void {
     await host.setPaused(id, true);
     await untilEvent("pause");
     expect(await inspect(id)).toMatchObject({ state: "paused", pid });
-    await failsWith("conflict", exec(id, "true"));
-    await failsWith("conflict", engine.startContainer(id));
+    await expectFailure("conflict", exec(id, "true"));
+    await expectFailure("conflict", engine.startContainer(id));
     await host.setPaused(id, false);
     await untilEvent("unpause");
     expect(await inspect(id)).toMatchObject({ state: "running", pid });
@@ -301,7 +301,7 @@ function testResources(): void {
     expect((await engine.inspectImage(id))?.tags).toEqual([reference]);
     expect(await engine.listImages()).toContainEqual(expect.objectContaining({ id, tags: [reference] }));
     const container = await create(reference);
-    await failsWith("conflict", engine.removeImage(reference));
+    await expectFailure("conflict", engine.removeImage(reference));
     await engine.removeContainer(container);
     for (let count = 0; count < 2; count++) await engine.removeImage(reference);
     expect(await engine.inspectImage(id)).toBeUndefined();
@@ -309,8 +309,8 @@ function testResources(): void {
 
   test("a pull tells a missing image from another architecture and from a registry that is down", async () => {
     const pull = (reference: string) => engine.pullImage(reference, undefined, () => {});
-    await failsWith("image_not_found", pull(`${host.registry}/web:absent`));
-    await failsWith("wrong_platform", pull(`${host.registry}/web:foreign`));
-    await host.whileRegistryIsDown((registry) => failsWith("registry_unreachable", pull(`${registry}/web:v2`)));
+    await expectFailure("image_not_found", pull(`${host.registry}/web:absent`));
+    await expectFailure("wrong_platform", pull(`${host.registry}/web:foreign`));
+    await host.whileRegistryIsDown((registry) => expectFailure("registry_unreachable", pull(`${registry}/web:v2`)));
   });
 }

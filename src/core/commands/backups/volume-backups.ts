@@ -94,7 +94,7 @@ function checkHasOtherBackup(volume: Volume, record: VolumeBackup): void {
   const reason =
     backup === undefined
       ? "it has no backup yet"
-      : `its only backup, ${backup.snapshot}, is in ${backup.repository}, which is not set as its repository`;
+      : `its only backup is in ${backup.repository}, which is not set as its repository`;
   const to = repository === undefined ? ` --to ${backup?.repository ?? "NODE:/PATH"}` : "";
   throw new DavitError("conflict", `cannot try a restore of ${volume.name}: ${reason}`, {
     hint: `make one: davit volume backup ${volume.name}${to}`,

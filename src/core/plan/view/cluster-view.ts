@@ -17,7 +17,6 @@ import { leaseMsOf } from "../../facts/nodes/sites.ts";
 import { servicesAwaiting } from "../../facts/services/completion.ts";
 import { unmetDependency, findServiceByName, MAX_ROLLBACK_WAIT_MS } from "../../facts/services/dependencies.ts";
 import { runsOf } from "../../facts/services/jobs.ts";
-import { canReachOtherData } from "../../facts/services/reachable-data.ts";
 import { hasEverStarted, lastGoodVersion } from "../../facts/services/rollouts.ts";
 import { type Sidecar, sidecarsByMainId } from "../../facts/services/sidecars.ts";
 import {
@@ -35,6 +34,7 @@ import { type ServiceUse, serviceUses } from "../../facts/stacks/service-uses.ts
 import { folderPinsOf } from "../../facts/volumes/host-folders.ts";
 import { imageVolumePinsOf, pinToInherit } from "../../facts/volumes/image-volumes.ts";
 import { missingPerReplicaVolumes, volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
+import { canReachOtherData } from "../../facts/volumes/reachable-data.ts";
 import { isConfiguration } from "../../facts/volumes/sent-files.ts";
 import { type LockedVolume, lockedVolumes, followsAutomaticMove } from "../../facts/volumes/volume-transfers.ts";
 import { grantsToReturnTo } from "../../grants/missing-grants.ts";

@@ -3,8 +3,8 @@
 
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { dataOf } from "../volumes/task-data.ts";
-import { specOf } from "./current-version.ts";
+import { specOf } from "../services/current-version.ts";
+import { dataOf } from "./task-data.ts";
 
 export function canReachOtherData(state: State, { name, stack, template }: ServiceSpec): boolean {
   const networks = new Set(template.networks.map(({ network }) => network));
