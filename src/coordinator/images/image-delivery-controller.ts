@@ -2,6 +2,7 @@
 // node the list of images to keep. All work is derived from the cluster state, so after a restart or a lost connection
 // a step is simply repeated.
 
+import { imagesForMove } from "#core/assignments/move-images.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import { imageReferencesToKeep } from "#core/commands/images/images.ts";
 import { leaseMsOf } from "#core/facts/nodes/sites.ts";
@@ -103,7 +104,7 @@ export class ImageDeliveryController extends Controller {
   }
 }
 
-/** Returns the stored images that each node needs for its tasks in the state "preparing", keyed by node ID. */
+/** Returns the stored images that each node needs for its tasks in the state "preparing" and for moves, by node ID. */
 function requiredImages(state: State): ReadonlyMap<string, ReadonlySet<string>> {
   const required = new Map<string, Set<string>>();
   for (const { id, nodeId, serviceId, specVersion } of state.task.values()) {
@@ -111,5 +112,8 @@ function requiredImages(state: State): ReadonlyMap<string, ReadonlySet<string>> 
     const image = state.serviceVersion.get(versionKey(serviceId, specVersion))?.spec.template.container.image ?? "";
     if (isClusterImage(image)) required.set(nodeId, (required.get(nodeId) ?? new Set<string>()).add(image));
   }
+  for (const transfer of state.volumeTransfer.values())
+    for (const { image } of imagesForMove(state, transfer))
+      if (isClusterImage(image)) required.set(transfer.to, (required.get(transfer.to) ?? new Set<string>()).add(image));
   return required;
 }

@@ -5,6 +5,7 @@
 // controller copies data with its `client` input, and activates the data with its `store` input. An import or a restore
 // is a transfer without a source node (`from`).
 
+import { imagesForMove } from "#core/assignments/move-images.ts";
 import { DavitError, isNoSpaceError, kindOf, reasonOf } from "#core/base/errors.ts";
 import type { VolumeId } from "#core/base/ids.ts";
 import {
@@ -43,7 +44,7 @@ const SHORT_PASS_MS = 5_000;
 export type VolumeTransferControllerInput = {
   readonly slots: NodeSlots;
   readonly client: Pick<VolumeClient, "checkMove" | "copy" | "recordedSnapshots" | "discardStaging" | "cleanUpSource">;
-  readonly store: ActivationClient & Pick<VolumeStoreClient, "list">;
+  readonly store: ActivationClient & Pick<VolumeStoreClient, "list" | "prepareImage">;
 };
 
 export class VolumeTransferController extends Controller {
@@ -167,9 +168,11 @@ export class VolumeTransferController extends Controller {
       // `#runStage` records this error as a failed attempt. That unlocks the volumes, so the services restart.
       throw new Error(stage.reason);
     } else if (stage.kind === "copy") {
+      await this.#prepareImages(transfer, to, signal);
       // An import has its data already, and has only waited for a job.
       if (from !== undefined) await this.#copyWhileRunning(id, from, to, volumes, signal);
-      // Copying may take hours, so repeat the check that ran when the move was requested.
+      // Copying may take hours. Meanwhile a service may get another image, or something else may hinder the move.
+      await this.#prepareImages(transfer, to, signal);
       const conflict = await this.#conflictOf(transfer);
       if (conflict === undefined) await queue.commit(beginCutover(id, worldOf, clock.nowMs()));
       else await this.#end(transfer, conflict);
@@ -182,6 +185,16 @@ export class VolumeTransferController extends Controller {
       const keptVolumeNames = await activateTransfer(this.#input.store, queue.state, transfer, clock.nowMs());
       await queue.commit(completeTransfer(id, keptVolumeNames, behindBackupIds));
     }
+  }
+
+  /** A move that has ended does not wait for the download, which the node finishes by itself. */
+  async #prepareImages(transfer: VolumeTransfer, to: Node, signal: AbortSignal): Promise<void> {
+    const requests = imagesForMove(this.context.queue.state, transfer);
+    if (requests.length === 0) return;
+    signal.throwIfAborted();
+    const ended = new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
+    await Promise.race([Promise.all(requests.map((request) => this.#input.store.prepareImage(to, request))), ended]);
+    signal.throwIfAborted();
   }
 
   /**

@@ -161,7 +161,7 @@ function withDueTime(state: State, task: Task, { job }: ServiceSpec, container: 
  * Pins the image to its digest, if one is known. The content of a digest never changes, so a node that already has the
  * image need not pull it again.
  */
-function withImageDigest(
+export function withImageDigest(
   container: ContainerSpec,
   digest: string | undefined,
 ): Pick<TaskAssignment, "container" | "resolvedFrom"> {

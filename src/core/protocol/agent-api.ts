@@ -15,6 +15,7 @@ import type {
   OfferImageRequest,
   PutBlobQuery,
   PruneImagesRequest,
+  PrepareImageRequest,
   CheckImageResponse,
   InspectImageRequest,
   InspectImageResponse,
@@ -124,6 +125,8 @@ type Messages = {
   pruneImages: { request: { json: PruneImagesRequest }; json: PruneImagesResponse };
   /** Frees disk space now. Agents before protocol 10 answer `not_found`. */
   evictImages: { request: { json: Record<string, never> }; json: Record<string, never> };
+  /** Answers when the node has the image. */
+  prepareImage: { request: { json: PrepareImageRequest }; json: Record<string, never> };
   inspectImage: { request: { json: InspectImageRequest }; json: InspectImageResponse };
   checkLogin: { request: { json: CheckLoginRequest }; json: LoginCheck };
   resolveImage: { request: { json: ResolveImageRequest }; json: ResolveImageResponse };
@@ -186,6 +189,7 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   putBlob: { method: "POST", path: "/v1/blobs", scope: "agent:host" },
   pruneImages: { method: "POST", path: "/v1/images/keep", scope: "agent:host" },
   evictImages: { method: "POST", path: "/v1/images/evict", scope: "agent:host" },
+  prepareImage: { method: "POST", path: "/v1/images/prepare", scope: "agent:host" },
   inspectImage: { method: "POST", path: "/v1/images/inspect", scope: "agent:observe" },
   checkLogin: { method: "POST", path: "/v1/registries/check", scope: "agent:host" },
   resolveImage: { method: "POST", path: "/v1/images/resolve", scope: "agent:host" },

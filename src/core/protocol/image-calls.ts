@@ -69,3 +69,12 @@ export type CheckLoginRequest = { readonly host: string; readonly username: stri
 export type LoginCheck =
   | { readonly kind: "accepted" }
   | { readonly kind: "refused" | "unknown"; readonly reason: string };
+
+/** Asks the node to get an image as it does for a task. Agents before davit 0.6.0 answer `not_found`. */
+export type PrepareImageRequest = {
+  readonly image: string;
+  /** False if the pull policy forbids it. */
+  readonly mayPull: boolean;
+  /** Set if davit has added the digest to the image's tag. */
+  readonly isDigestOfTag?: true;
+};

@@ -118,3 +118,16 @@ test("an agent that restarts while an old task is stopping starts the replacemen
   await world.clock.advance(20_000);
   expect(world.engine.running.map(({ id }) => id)).toEqual(["c2"]);
 });
+
+test("the agent pulls the image for a move without a task, or says why it cannot", async () => {
+  const world = await new AgentWorld([]).start();
+  const prepare = async (mayPull: boolean): Promise<string> => {
+    const outcome = world.core.prepareImage({ image: IMAGE, mayPull }).then(() => "present", String);
+    await world.clock.advance(1_000);
+    return await outcome;
+  };
+  expect(await prepare(true)).toContain(`image ${IMAGE}`);
+  world.engine.registryImages.add(IMAGE);
+  expect(await prepare(false)).toContain("its pull policy is 'never'");
+  expect([await prepare(true), await prepare(false), world.createCalls]).toEqual(["present", "present", 0]);
+});

@@ -129,6 +129,7 @@ export class HistoryCluster {
       list: async ({ id }) => new Map((await this.disk(id).store.list()).map((volume) => [volume.name, volume])),
       assignRole: ({ id }, request) => this.disk(id).store.assignRole(request),
       checkFiles: async () => ({}),
+      prepareImage: async () => undefined,
       swapInStagedData: ({ id }, request) => this.disk(id).store.activate(request),
     };
     const stage = async (kind: StagingKind, from: Node, to: Node, { id, name }: Volume): Promise<void> =>

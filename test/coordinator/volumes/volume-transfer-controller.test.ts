@@ -31,6 +31,7 @@ class Scenario {
   readonly placedAtMs: number[] = [];
   hasStagedData = false;
   copying = Promise.resolve();
+  pullImage = (): Promise<void> => Promise.resolve();
   recordedSnapshots = async (): Promise<readonly string[]> => [];
   failing: { check?: Error; copy?: Error; place?: Error } = {};
   readonly #fates: CallOutcome[];
@@ -72,12 +73,15 @@ class Scenario {
         cleanUpSource: async () => undefined,
         recordedSnapshots: () => this.recordedSnapshots(),
       },
-      store: agreeableStore(async (_node, { content, keepAs }) => {
-        this.placedAtMs.push(this.clock.bootMs());
-        if (this.failing.place !== undefined) throw this.failing.place;
-        await call("place");
-        return content.kind === "new" ? { keptAs: keepAs } : {};
-      }),
+      store: {
+        ...agreeableStore(async (_node, { content, keepAs }) => {
+          this.placedAtMs.push(this.clock.bootMs());
+          if (this.failing.place !== undefined) throw this.failing.place;
+          await call("place");
+          return content.kind === "new" ? { keptAs: keepAs } : {};
+        }),
+        prepareImage: () => this.pullImage(),
+      },
     });
     part.start();
     return part;
@@ -235,4 +239,34 @@ test("at most 16 moves copy from one node at a time", async () => {
   expect(story.done).toHaveLength(16);
   resolve();
   expect(await story.run()).toBe(true);
+});
+
+test("a move stops no service until the target has its image", async () => {
+  const story = new Scenario([]);
+  const download = Promise.withResolvers<void>();
+  story.pullImage = () => download.promise;
+  story.move(story.shop.other);
+  expect([await story.run(), story.stops]).toEqual([false, 0]);
+  download.resolve();
+  expect([await story.run(), story.stops]).toEqual([true, 1]);
+});
+
+test("a move to a node that cannot get the image ends with the reason, and stops no service", async () => {
+  const story = new Scenario([]);
+  story.pullImage = () => Promise.reject(new DavitError("conflict", "the image was not found"));
+  story.move(story.shop.other);
+  expect([await story.run(), story.stops]).toEqual([true, 0]);
+  expect(story.events.at(-1)).toMatch(/transfer_ended.*the image was not found/);
+});
+
+test("the download of a cancelled move does not delay the next move", async () => {
+  const story = new Scenario([]);
+  story.pullImage = () => new Promise(() => undefined);
+  for (const node of [story.shop.other, story.shop.dataNode]) {
+    story.move(node);
+    await story.clock.advance(1_000);
+  }
+  story.pullImage = () => Promise.resolve();
+  story.move(story.shop.other);
+  expect([await story.run(), story.stops]).toEqual([true, 1]);
 });

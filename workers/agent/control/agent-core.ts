@@ -11,6 +11,7 @@ import { isServerlessFunction } from "#core/model/functions/function.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { VoteStore } from "#core/pair/vote-store.ts";
 import type { Welcome } from "#core/protocol/frames.ts";
+import type { PrepareImageRequest } from "#core/protocol/image-calls.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { ContainerRequest } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
@@ -231,6 +232,10 @@ export class AgentCore implements SharedSessionState {
   /** Creates a container that belongs to no task, with the secrets and configs of one. The caller removes it. */
   createUnmanagedContainer(request: ContainerRequest): Promise<string> {
     return createContainer({ ...this.#ports, configs: this.#configs, secrets: this.#secrets }, request);
+  }
+
+  prepareImage(request: PrepareImageRequest): Promise<void> {
+    return this.#reconciler.prepareImage(request);
   }
 
   #runningFunctions(): readonly RunningFunction[] {

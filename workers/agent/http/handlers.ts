@@ -160,6 +160,13 @@ const HANDLERS: {
       return {};
     },
   },
+  prepareImage: {
+    format: "json",
+    handle: async ({ core }, { json }) => {
+      await core.prepareImage(await json());
+      return {};
+    },
+  },
   inspectImage: { format: "json", handle: async (context, { json }) => await inspectImage(context, await json()) },
   checkLogin: { format: "json", handle: async (context, { json }) => await checkLogin(context, await json()) },
   resolveImage: { format: "json", handle: async (context, { json }) => await resolveImage(context, await json()) },

@@ -7,6 +7,7 @@ import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { TaskId } from "#core/base/ids.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus, DataCheck } from "#core/model/records.ts";
+import type { PrepareImageRequest } from "#core/protocol/image-calls.ts";
 import type { Timer } from "#ports/clock.ts";
 import type { ContainerRequest } from "#ports/container-engine.ts";
 import type { NetworkState } from "#ports/node-network.ts";
@@ -40,6 +41,9 @@ import type { Prober } from "./prober.ts";
 import type { AgentIdentity, ReconcilerPorts } from "./reconciler-ports.ts";
 import { SlowDownloads } from "./slow-downloads.ts";
 import { StatusRecorder } from "./status-recorder.ts";
+
+/** How often an operation that no task has asked for checks whether its turn has come. */
+const TURN_POLL_MS = 250;
 
 export type ReconcilerContext = AgentIdentity & ReconcilerPorts & ReconcilerParts;
 
@@ -135,6 +139,31 @@ export class Reconciler {
     });
     this.#record(plan.runs, []);
     prober.sync(plan.probes);
+  }
+
+  /** Gets an image for a task that is not assigned yet. Rejects with `conflict` and the reason that the task would give. */
+  async prepareImage({ mayPull, ...reference }: PrepareImageRequest): Promise<void> {
+    const { images } = this.#context.view;
+    const { image } = reference;
+    const resourceKey = `image/${image}`;
+    await this.#runInTurn({ kind: "inspectImage", pool: "inspect", resourceKey, image });
+    if (mayPull && images.get(image)?.kind === "missing")
+      await this.#runInTurn({ kind: "pull", pool: "pull", resourceKey, ...reference });
+    const result = images.get(image);
+    if (result?.kind === "present") return;
+    const cause = mayPull ? "Docker does not answer" : "its pull policy is 'never'";
+    throw new DavitError(
+      "conflict",
+      result?.kind === "failed" ? result.reason : `image ${image} is missing, and ${cause}`,
+    );
+  }
+
+  async #runInTurn(operation: Operation): Promise<void> {
+    const { clock, limits } = this.#context;
+    const { resourceKey, pool } = operation;
+    while (this.#operationsByResourceKey.has(resourceKey) || this.#runningByPool[pool] >= limits[pool])
+      await clock.sleep(TURN_POLL_MS);
+    await this.#run(operation);
   }
 
   #reconcile(): void {

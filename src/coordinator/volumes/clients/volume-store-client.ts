@@ -1,11 +1,12 @@
 // Calls a node's agent to list its volumes, to update a volume's history, and to swap newly copied data into a volume.
 // The history is stored with the data and shows whether that data is current.
 
-import { DavitError } from "#core/base/errors.ts";
+import { DavitError, ignoreNotFound } from "#core/base/errors.ts";
 import { nodeSupports } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import type { DataHistory } from "#core/model/volumes/data-history.ts";
 import type { State } from "#core/model/world.ts";
+import type { PrepareImageRequest } from "#core/protocol/image-calls.ts";
 import type {
   ActivateRequest,
   ActivateResponse,
@@ -33,6 +34,8 @@ export type VolumeStoreClient = {
    */
   readonly assignRole: (node: Node, request: AssignRoleRequest) => Promise<DataHistory>;
   readonly checkFiles: (node: Node, request: CheckFilesRequest) => Promise<CheckFilesResponse>;
+  /** Resolves when the node has the image of a task that moves there, or at once if its agent is too old for that. */
+  readonly prepareImage: (node: Node, request: PrepareImageRequest) => Promise<void>;
   /** Swaps the data of a staging volume into the volume. The replaced data is kept. */
   readonly swapInStagedData: (node: Node, request: ActivateRequest) => Promise<ActivateResponse>;
 };
@@ -65,6 +68,8 @@ export function createVolumeStoreClient(agents: AgentClient, getState: () => Sta
     },
     assignRole: (node, json) => agents.requestJson(node, "assignVolumeRole", { json }, TIMEOUT_MS),
     checkFiles: (node, json) => agents.requestJson(node, "checkVolumeFiles", { json }, TIMEOUT_MS),
+    prepareImage: async (node, json) =>
+      void (await agents.requestJson(node, "prepareImage", { json }).catch(ignoreNotFound)),
     swapInStagedData: (node, json) => agents.requestJson(node, "activateVolume", { json }),
   };
 }
