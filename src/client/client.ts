@@ -64,6 +64,7 @@ const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
   ["PUT /v1/services/{ref}", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/services/{ref}/update", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/services/{ref}/restart", IMAGE_LOOKUP_TIMEOUT_MS],
+  ["POST /v1/volumes/{ref}/move", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/nodes/{ref}/check", NODE_TIMEOUT_MS],
   ["POST /v1/images", LAYER_COPY_TIMEOUT_MS],
   ["GET /v1/standby/members", MEMBERS_TIMEOUT_MS],

@@ -91,6 +91,8 @@ export type ErrorKind =
   | "no_space"
   /** Like `no_space`, but the new data would fit if the volume's existing data on that node were deleted. */
   | "no_space_for_both"
+  /** No other node can take a volume and run its services. */
+  | "no_suitable_node"
   /** A backup was refused, because a new or empty volume could displace earlier backups. */
   | "backup_refused"
   /** Like `backup_refused`, where the backups are those of an earlier volume with the same name. */

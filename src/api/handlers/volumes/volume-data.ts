@@ -33,6 +33,7 @@ import type { ApiDependencies } from "../../server/dependencies.ts";
 import type { OpenStream } from "../../server/open-streams.ts";
 import { volumeView } from "../../views/volumes/volume-views.ts";
 import { prepareDeletionCheck, withCheck } from "./deletion-guard.ts";
+import { checkImagesForMove } from "./move-images.ts";
 
 type VolumeLocation = Pick<ImportInput, "ref" | "node">;
 
@@ -60,13 +61,18 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
       );
       return { ...volumeView(backend.world().state, volume), imported };
     },
-    "POST /v1/volumes/{ref}/move": async ({ params, body, actor, ifMatch }) => {
+    "POST /v1/volumes/{ref}/move": async ({ params, query, body, actor, ifMatch }) => {
       const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
       requireStackAccess(deps, actor, "volume.move", stack);
       const command = await prepareMoveCommand({ deps, actor }, name, body, (unsuitableNodes) => {
         const move = moveVolume({ ref: id, node: body.node, unsuitableNodes, worldOf: createWorldBuilder(backend) });
         return ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), move);
       });
+      if (query.dryRun === true) {
+        for (const transfer of backend.dryRun(withTransfersAsResult(command)))
+          await checkImagesForMove(backend, name, transfer);
+        return volumeView(backend.world().state, backend.dryRun(command));
+      }
       const { result } = await mutate(deps, actor, "volume.move", command);
       return volumeView(backend.world().state, result);
     },

@@ -195,7 +195,8 @@ function hintForOldCopies({ state, presence }: World, nowMs: number, volumes: re
 
 /**
  * Returns the hint for a volume whose data is on this node, or undefined if the node is available. `advice` says how to go
- * on without the node. It comes first if a second copy or a backup is left (`hasOtherData`).
+ * on without the node. It comes first if a second copy or a backup is left (`hasOtherData`), unless the host was removed
+ * in order.
  */
 function hintForNode(
   world: World,
@@ -207,7 +208,7 @@ function hintForNode(
   if (node === undefined) {
     const command = addDataHostCommand(world.state, volume.id);
     if (command === undefined) return advice;
-    return hasOtherData
+    return hasOtherData && world.state.removedNode.get(nodeId)?.wasRemovedInOrder !== true
       ? `if the host is gone for good, ${advice}. To lose nothing, add the host again: ${command}`
       : `add the host again: ${command}. If it is gone for good, ${advice}`;
   }

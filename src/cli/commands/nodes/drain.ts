@@ -12,6 +12,7 @@ import { booleanFlag, parsedFlag } from "../../base/flags.ts";
 import { waitForOperation } from "../../base/poll.ts";
 import { NODE_REF } from "../../base/refs.ts";
 import {
+  type BoundVolume,
   findBoundVolumes,
   findIdleData,
   findServicesWithFolders,
@@ -21,6 +22,12 @@ import {
   printAffectedData,
   watchConfiguration,
 } from "../../operations/nodes/bound-volumes.ts";
+import {
+  describeRefusal,
+  findMoveObstacles,
+  isMoveRefusal,
+  printUnplaceableServices,
+} from "../../operations/nodes/obstacles.ts";
 import { waitForTransfer } from "../../operations/volumes/wait-for-transfer.ts";
 import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../../operations/wait/wait.ts";
 
@@ -33,6 +40,9 @@ type Flags = {
   readonly yes: boolean;
   readonly moveVolumes: boolean;
 };
+
+/** Why volumes cannot move, by their names. */
+type Obstacles = ReadonlyMap<string, string>;
 
 export const nodeDrain = buildCommand<Flags, [string], CliContext>({
   docs: {
@@ -59,10 +69,19 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
 
 async function drain(this: CliContext, flags: Flags, ref: string): Promise<void> {
   const { deadline } = flags;
-  if (flags.moveVolumes && !(await moveVolumes(this, ref, flags))) return;
-  if (!(await confirmDrain(this, ref, flags))) return printInfo(this, "nothing was changed");
   const client = await this.client();
-  const isConfigurationMoving = await watchConfiguration(this, await client("GET /v1/nodes/{ref}", { ref }));
+  // An empty change fails for a token that may move volumes, but may not drain the node afterwards.
+  const before = flags.moveVolumes
+    ? await client("PATCH /v1/nodes/{ref}", { ref, body: {} })
+    : await client("GET /v1/nodes/{ref}", { ref });
+  const obstacles = flags.moveVolumes ? await findMoveObstacles(this, before) : undefined;
+  if (!(await confirmDrain(this, before, flags, obstacles))) return printInfo(this, "nothing was changed");
+  if (obstacles !== undefined) {
+    if (!(await moveVolumes(this, before, flags, obstacles))) return;
+    if (!(await confirmUnmovedData(this, before, flags, obstacles)))
+      return printInfo(this, `${before.name} was not drained`);
+  }
+  const isConfigurationMoving = await watchConfiguration(this, before);
   const deadlineField = deadline === undefined ? {} : { drainDeadlineMs: deadline };
   const node = await client("PATCH /v1/nodes/{ref}", { ref, body: { availability: "drain", ...deadlineField } });
   if (flags.detach) printResult(this, `${node.name} is draining`);
@@ -81,57 +100,70 @@ async function requireNoRemainingData(context: CliContext, node: NodeView): Prom
 
 /**
  * Moves the node's volumes one at a time, so that only a few services are stopped at the same time. Returns false if
- * the user stops waiting. If a volume did not move, the drain needs the user's consent. The function then throws
- * `conflict`, unless `--yes` is set or the user can be prompted.
+ * the user stops waiting. A volume with an obstacle is tried too, because an earlier move may have removed that.
  */
-async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: Flags): Promise<boolean> {
+async function moveVolumes(
+  context: CliContext,
+  node: NodeView,
+  { timeout }: Flags,
+  obstacles: Obstacles,
+): Promise<boolean> {
   const client = await context.client();
-  // An empty change fails for a token that may move volumes, but may not drain the node afterwards.
-  const node = await client("PATCH /v1/nodes/{ref}", { ref, body: {} });
   const attempted = new Set<string>();
   for (;;) {
     const next = (await findVolumesOnlyOnNode(context, node)).find(({ name }) => !attempted.has(name));
-    if (next === undefined) break;
+    if (next === undefined) return true;
     const { id, name } = next;
     try {
       const volume = await client("POST /v1/volumes/{ref}/move", { ref: id, body: {} });
       if (!(await waitForTransfer(context, volume, { detach: false, timeout }))) return false;
     } catch (error) {
-      if (!(error instanceof DavitError) || (error.code !== "conflict" && error.code !== "not_supported")) throw error;
-      printInfo(context, error.hint === undefined ? error.message : `${error.message}\n  ${error.hint}`);
+      if (!isMoveRefusal(error)) throw error;
+      if (describeRefusal(error) !== obstacles.get(name)) printInfo(context, describeRefusal(error));
     }
     attempted.add(name);
   }
-  const unmovedVolumes = (await findBoundVolumes(context, node)).map(({ volume }) => volume.name);
-  if (unmovedVolumes.length === 0 || yes || context.canPrompt) return true;
-  throw new DavitError("conflict", `cannot drain ${node.name}: the data of ${unmovedVolumes.join(", ")} did not move`, {
-    hint: "run the command again with --yes to stop these services",
-  });
 }
 
-/**
- * Lists the services that will stop because their data stays on the node, and asks for confirmation if there is a
- * terminal.
- */
+/** Lists all that will stay or stop, and asks if there is a terminal. `obstacles` is given if the volumes are to move. */
 async function confirmDrain(
   context: CliContext,
-  ref: string,
-  { yes, moveVolumes: hasTriedMoves }: Flags,
+  node: NodeView,
+  { yes }: Flags,
+  obstacles: Obstacles | undefined,
 ): Promise<boolean> {
-  const client = await context.client();
-  const node = await client("GET /v1/nodes/{ref}", { ref });
   const { name } = node;
   await printAffectedData(context, node);
-  const affectedVolumes = await findBoundVolumes(context, node);
-  if (affectedVolumes.length + (await findServicesWithFolders(context, node)).length === 0) return true;
-  const [first] = affectedVolumes;
-  const advice = `\n  to move the data first: davit node drain ${name} --move-volumes; one volume: davit volume move ${first?.volume.name}`;
-  if (first !== undefined)
-    printInfo(
-      context,
-      `these services stop until ${name} is active again, because their data is there: ${formatBoundVolumes(affectedVolumes)}${hasTriedMoves ? "" : advice}`,
-    );
+  for (const text of new Set(obstacles?.values())) printInfo(context, text);
+  const staying = (await findBoundVolumes(context, node)).filter(({ volume }) => obstacles?.has(volume.name) ?? true);
+  const advice = `\n  to move the data first: davit node drain ${name} --move-volumes; one volume: davit volume move ${staying[0]?.volume.name}`;
+  if (staying.length > 0) printInfo(context, `${describeStops(node, staying)}${obstacles === undefined ? advice : ""}`);
+  const hasUnplaceable = await printUnplaceableServices(context, node);
+  if (!hasUnplaceable && staying.length + (await findServicesWithFolders(context, node)).length === 0) return true;
   return yes || !context.canPrompt || (await askYesNo(context, `Drain ${name}?`));
+}
+
+/** Asks again only for a failure that was not foreseen. Throws `conflict` if data stays and nobody can consent. */
+async function confirmUnmovedData(
+  context: CliContext,
+  node: NodeView,
+  { yes }: Flags,
+  obstacles: Obstacles,
+): Promise<boolean> {
+  const unmoved = await findBoundVolumes(context, node);
+  if (unmoved.length > 0 && !yes && !context.canPrompt) {
+    const names = namesOf(unmoved.map(({ volume }) => volume));
+    throw new DavitError("conflict", `cannot drain ${node.name}: the data of ${names} did not move`, {
+      hint: "run the command again with --yes to stop these services",
+    });
+  }
+  if (unmoved.every(({ volume }) => obstacles.has(volume.name))) return true;
+  printInfo(context, describeStops(node, unmoved));
+  return yes || (await askYesNo(context, `Drain ${node.name}?`));
+}
+
+function describeStops({ name }: NodeView, volumes: readonly BoundVolume[]): string {
+  return `these services stop until ${name} is active again, because their data is there: ${formatBoundVolumes(volumes)}`;
 }
 
 /**

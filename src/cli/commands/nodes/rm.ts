@@ -19,6 +19,7 @@ import {
   namesOf,
   printAffectedData,
 } from "../../operations/nodes/bound-volumes.ts";
+import { printUnplaceableServices } from "../../operations/nodes/obstacles.ts";
 import { readStandby } from "../../operations/standby/settle.ts";
 import { readRisks } from "../../operations/volumes/read-risks.ts";
 
@@ -64,6 +65,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   await printAffectedData(this, node);
   if (!options.volumes) await printUnusedData(this, node);
   await printConsequences(this, node, copies);
+  await printUnplaceableServices(this, node);
   if (!yes && this.canPrompt && !(await askYesNo(this, `Remove ${name} (${node.address}) from the cluster?`)))
     return printInfo(this, "nothing was changed");
   const abort = new AbortController();

@@ -9,7 +9,7 @@ import { type CliContext, printInfo } from "../../base/context.ts";
 import { warnOfUnmountedVolumes } from "../deploy/unmounted-volumes.ts";
 import { warnOfHostFolders } from "../volumes/node-change-warnings.ts";
 
-type BoundVolume = { readonly volume: VolumeView; readonly services: readonly string[] };
+export type BoundVolume = { readonly volume: VolumeView; readonly services: readonly string[] };
 
 /**
  * Returns the volumes that are in use and have their data only on this node. Each comes with the services that use it
@@ -154,7 +154,7 @@ export async function findServicesWithFolders(context: CliContext, node: NodeVie
 }
 
 /** Returns the services that run on the node. Leaves out global services, because they do not move to another node. */
-async function findMovingServices(context: CliContext, { id }: NodeView): Promise<readonly ServiceView[]> {
+export async function findMovingServices(context: CliContext, { id }: NodeView): Promise<readonly ServiceView[]> {
   const client = await context.client();
   const tasks = (await client("GET /v1/nodes/{ref}/tasks", { ref: id })).filter(({ desired }) => desired === "running");
   return (await client("GET /v1/services")).filter(

@@ -69,7 +69,8 @@ export function nodeRemovalChanges(state: State, node: Node, removal: NodeRemova
   // The gateways drop a removed edge node, so its host cannot be reached any more.
   const needsCleanup = !removal.isHostCleaned && node.edge === undefined;
   const cleanup = needsCleanup ? { cleanup: { untilMs: nowMs + CLEANUP_TIMEOUT_MS } } : {};
-  const record: RemovedNode = { id, name, address, hostKey, jump, removedAtMs: nowMs, ...site, ...cleanup };
+  const order = removal.isHostCleaned && { wasRemovedInOrder: true as const };
+  const record: RemovedNode = { id, name, address, hostKey, jump, removedAtMs: nowMs, ...site, ...cleanup, ...order };
   if (!isRemovedNodeNeeded(stateAfter(state, changes), record)) return changes;
   return [...changes, { op: "put", kind: "removedNode", record }];
 }

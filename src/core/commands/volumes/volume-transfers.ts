@@ -138,6 +138,7 @@ function chooseTargetNode(
     "conflict",
     `${prefix}: no other node is suitable: ${"reason" in placement ? placement.reason : ""}`,
     {
+      kind: "no_suitable_node",
       hint:
         oldNodeIds.length === 0
           ? "davit service explain SERVICE shows what its tasks need"

@@ -26,6 +26,8 @@ export type RemovedNode = {
   /** Set for an edge node, whose address is valid only inside this site. */
   readonly site?: string;
   readonly removedAtMs: number;
+  /** Set if the host answered when it was removed, so that its data is probably intact. */
+  readonly wasRemovedInOrder?: true;
   /** Set if the agent and its containers may still run on the host. davit cleans up once the host is reachable. */
   readonly cleanup?: {
     /** The time after which a failed attempt is not retried. */

@@ -125,7 +125,8 @@ describe("scheduling", () => {
   test("`node rm` explains what happens to the node's data and asks for confirmation when it can prompt", async () => {
     const { backend, client, cli } = await shop({ answers: ["no", undefined] });
     const question = "Remove n1 (10.0.0.11) from the cluster? [y/N] ";
-    const advice = "  to move the data first: davit node drain n1 --move-volumes\nnothing was changed\n";
+    const advice =
+      "  to move the data first: davit node drain n1 --move-volumes\nthe tasks of shop_web on n1 will stop without a replacement: there is no other node\nnothing was changed\n";
     expect(await cli.run("node", "rm", "n1")).toBe(0);
     expect(cli.stderr).toBe(
       `these services stop until the host is added again, because their data is there: shop_store (shop_data)\n${advice}`,
