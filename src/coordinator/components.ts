@@ -154,6 +154,7 @@ function createCoordinator(
     confirmPrimary: () => pair.member.confirmPrimary(),
     hasLayers: (image) => blobs.hasLayersOf(image),
     hasStandby: () => pair.member.hasStandby,
+    primaryHeardAtBootMs: pair.member.primaryHeardAtBootMs,
     // A promise that resolves if `davit takeover` has replaced a primary whose last changes this coordinator lacks.
     whenTakeoverLostChanges: pair.member.whenTakeoverLostChanges(),
     decrypt: decryptValue,

@@ -87,6 +87,7 @@ export function createHostOperations(input: HostOperationsInput) {
       ...deletionClients(input, agentShell),
     },
     backupInputOf(input),
+    coordinator.fileCheckTimes,
   );
   return {
     joins,

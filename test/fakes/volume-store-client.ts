@@ -12,6 +12,7 @@ export function agreeableStore(swapInStagedData: VolumeStoreClient["swapInStaged
       return { volume, dataId: "data", lineage, role: assignment.role };
     },
     checkFiles: async () => ({}),
+    inspectImage: async () => ({ isPresent: true, volumes: [] }),
     prepareImage: async () => undefined,
     swapInStagedData,
   };

@@ -55,6 +55,7 @@ export function parsePin(stored: StoredPin): VolumePin {
     wasBroughtBack,
     outsidePaths,
     noReplicaReason,
+    expectsWrites: stored.expectsWrites,
     lastMoveAttemptAtMs: stored.lastMoveAttemptAtMs,
   });
 }

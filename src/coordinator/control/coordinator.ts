@@ -17,6 +17,7 @@ import type { AgentDialer } from "#ports/node-session.ts";
 import type { ConfirmPrimary } from "#ports/pair.ts";
 import { type Adapters, commandContextFactory } from "../base/command-context.ts";
 import type { CommitQueue } from "../base/commit-queue.ts";
+import { FileCheckTimes } from "../base/file-check-times.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
 import { configContentForTasks, AssignmentDocuments } from "../documents/assignment-documents.ts";
 import { RoutesBuilder } from "../documents/routes-documents.ts";
@@ -49,6 +50,8 @@ export type CoordinatorInput = Adapters & {
   /** Whether this machine has all files of a stored image. */
   readonly hasLayers?: (image: StoredImage) => boolean;
   readonly hasStandby?: () => boolean;
+  /** After a takeover: when this machine last heard the previous primary. */
+  readonly primaryHeardAtBootMs?: number | undefined;
   readonly decrypt: (encrypted: string) => string;
   /** Called if this coordinator must exit because most agents have accepted another coordinator. */
   readonly onFatalError: (error: DavitError) => void;
@@ -65,6 +68,7 @@ export class Coordinator {
   readonly context: ControllerContext;
   /** The controllers, in start order. This list has only those that run both in production and in the simulator. */
   readonly controllers: readonly Controller[];
+  readonly fileCheckTimes: FileCheckTimes;
   readonly #input: CoordinatorInput;
   readonly #metrics = new Map<NodeId, NodeMetrics>();
   readonly #taskMemoryBytes = new Map<string, number>();
@@ -88,6 +92,7 @@ export class Coordinator {
   constructor(input: CoordinatorInput) {
     this.#input = input;
     const { queue, clock, random, hasher, log } = input;
+    this.fileCheckTimes = new FileCheckTimes(clock, input.primaryHeardAtBootMs);
     this.#taskIndex = new NodeTaskIndex(queue.state);
     this.#assignments = new AssignmentDocuments({ hasher, decrypt: input.decrypt });
     this.#routes = new RoutesBuilder(hasher, queue.state, input.decrypt, log.with({ part: "routes" }));
@@ -166,6 +171,7 @@ export class Coordinator {
       appliedGenerations: this.#progress,
       unresponsiveMs: this.#presence.unresponsiveMs,
       steadyContactMs: this.#presence.steadyContactMs,
+      fileCheckAgeMs: this.fileCheckTimes.ageMs,
       failoverSuspended: this.#presence.failoverSuspended,
       routesGeneration: this.#input.queue.revision,
       epoch: this.#input.epochHistory.at(-1)?.epoch ?? 0,

@@ -148,6 +148,11 @@ export class PairMember {
       : Promise.reject(this.#stopReason);
   }
 
+  /** When this process, as the standby, last heard a primary. */
+  get primaryHeardAtBootMs(): number | undefined {
+    return this.#roles?.standby.primaryClocks.heardAtBootMs;
+  }
+
   /** Resolves when no takeover can undo what is in this member's database now. */
   async whenCommitted(): Promise<void> {
     if (this.#roles === undefined) return;

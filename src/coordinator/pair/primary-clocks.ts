@@ -20,6 +20,10 @@ export class PrimaryClocks {
     this.#context = context;
   }
 
+  get heardAtBootMs(): number | undefined {
+    return this.#latest?.own.bootMs;
+  }
+
   /** Records the reading in a heartbeat, and does not wait for the disk. A later heartbeat repeats a failed write. */
   record(primary: ClockComparison["primary"]): void {
     const { clock, localData } = this.#context;

@@ -3,12 +3,14 @@
 
 import { reasonOf } from "#core/base/errors.ts";
 import type { CommandContext } from "#core/commands/base/command.ts";
-import { type FileCheck, fileChecksOf, recordFileCheck } from "#core/commands/volumes/file-checks.ts";
+import { type FileCheck, fileChecksOf, folderWritersOf, recordFileCheck } from "#core/commands/volumes/file-checks.ts";
 import { pollIntervalMsOf } from "#core/facts/nodes/sites.ts";
+import { pinOf } from "#core/facts/volumes/copies.ts";
 import { knownFilesOf } from "#core/facts/volumes/sent-files.ts";
-import type { Node } from "#core/model/records.ts";
+import type { Node, Volume } from "#core/model/records.ts";
 import { allSentFilesOf } from "#core/model/volumes/sent-files.ts";
 import { withFirstDigest } from "#core/volumes/sent-listing.ts";
+import type { FileCheckTimes } from "../base/file-check-times.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
@@ -20,7 +22,8 @@ const LARGE_FOLDER_INTERVAL_MS = 30_000;
 const TICK_MS = 1_000;
 
 export type SentFilesControllerInput = {
-  readonly store: Pick<VolumeStoreClient, "checkFiles">;
+  readonly store: Pick<VolumeStoreClient, "checkFiles" | "inspectImage">;
+  readonly checkTimes: FileCheckTimes;
   readonly commandContext: () => CommandContext;
 };
 
@@ -28,6 +31,9 @@ export class SentFilesController extends Controller {
   readonly #input: SentFilesControllerInput;
   /** By the key of the check. */
   readonly #checkedAtBootMs = new Map<string, number>();
+
+  /** The VOLUME paths of the image that each task runs. */
+  readonly #imagePathsByTaskId = new Map<string, readonly string[]>();
 
   constructor(context: ControllerContext, input: SentFilesControllerInput) {
     super(context, { name: "sent-files", wakeOn: "any change" });
@@ -38,6 +44,8 @@ export class SentFilesController extends Controller {
     const { queue, clock, worldOf } = this.context;
     const checks = new Map(fileChecksOf(queue.state).map((check) => [check.key, check]));
     for (const key of this.#checkedAtBootMs.keys()) if (!checks.has(key)) this.#checkedAtBootMs.delete(key);
+    for (const id of this.#imagePathsByTaskId.keys())
+      if (!queue.state.task.has(id)) this.#imagePathsByTaskId.delete(id);
     if (checks.size === 0) return undefined;
     const { presence } = worldOf(queue.state);
     for (const [key, check] of checks) {
@@ -51,14 +59,31 @@ export class SentFilesController extends Controller {
     return TICK_MS;
   }
 
+  /** Returns undefined if no container on the node shows it. */
+  async #isAtImageVolume(node: Node, volume: Volume): Promise<boolean | undefined> {
+    const answers: boolean[] = [];
+    for (const { taskId, targets, ...request } of folderWritersOf(this.context.queue.state, volume, node.id)) {
+      if (!this.#imagePathsByTaskId.has(taskId)) {
+        const { isPresent, volumes } = await this.#input.store.inspectImage(node, request);
+        if (!isPresent) continue;
+        this.#imagePathsByTaskId.set(taskId, volumes);
+      }
+      answers.push(targets.some((target) => this.#imagePathsByTaskId.get(taskId)?.includes(target)));
+    }
+    return answers.length === 0 ? undefined : answers.includes(true);
+  }
+
   async #check(node: Node, { volume, key, role, content: before }: FileCheck): Promise<Retry | undefined> {
     const { queue, clock, log } = this.context;
-    const { store, commandContext } = this.#input;
+    const { store, checkTimes, commandContext } = this.#input;
     try {
       const known = knownFilesOf(queue.state, withFirstDigest(queue.state, volume, commandContext().hashBytes));
+      const didExpectWrites = pinOf(queue.state, volume.id).expectsWrites === true;
+      const expectsWrites = (await this.#isAtImageVolume(node, volume)) ?? didExpectWrites;
       const { content } = await store.checkFiles(node, { volume: volume.name, known });
-      if (role === "inactive" || content !== before)
-        await queue.commit((state) => recordFileCheck(key, content)(state, commandContext()));
+      if (role === "inactive" || content !== before || expectsWrites !== didExpectWrites)
+        await queue.commit((state) => recordFileCheck(key, content, expectsWrites)(state, commandContext()));
+      if (role === "current") checkTimes.note(queue.state, volume.id);
       this.#checkedAtBootMs.set(key, clock.bootMs());
       return undefined;
     } catch (error) {

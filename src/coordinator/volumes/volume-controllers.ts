@@ -4,6 +4,7 @@
 
 import { nodeSupports } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
+import type { FileCheckTimes } from "../base/file-check-times.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
 import type { VolumeReplicaClient } from "./clients/replica-calls.ts";
 import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
@@ -35,6 +36,7 @@ export function createVolumeControllers(
   context: ControllerContext,
   { volumes, replicas, store, restic, deleteOnNode, filesSince }: VolumeClients,
   backupInput: Omit<VolumeBackupControllerInput, "slots" | "restic" | "onRestoreEnded">,
+  checkTimes: FileCheckTimes,
 ): VolumeControllers {
   // The timer lets the job that has held the slot end first.
   const slots: NodeSlots = new NodeSlots(() => {
@@ -58,7 +60,7 @@ export function createVolumeControllers(
     backups,
     new VolumeReplicaController(context, { client: replicas, store }),
     new VolumeInventoryController(context, { store, createIdGenerator: () => backupInput.commandContext().newId }),
-    new SentFilesController(context, { store, commandContext: backupInput.commandContext }),
+    new SentFilesController(context, { store, checkTimes, commandContext: backupInput.commandContext }),
     stagingCleanup,
   ];
   return { transfers, backups, stagingCleanup, all };

@@ -2,7 +2,7 @@
 // never stored. Committed changes are applied only through `applyChange`, to the mutable state that the commit queue
 // owns. Pure.
 
-import type { NodeId } from "../base/ids.ts";
+import type { NodeId, VolumeId } from "../base/ids.ts";
 import { assertNever } from "../base/invariant.ts";
 import type { Change, Cluster, RecordKind, RecordKinds, Volume } from "./records.ts";
 
@@ -67,6 +67,8 @@ export type World = {
   readonly unresponsiveMs: (id: NodeId) => number;
   /** Returns for how long a node had sent heartbeats without a gap, at its last one. */
   readonly steadyContactMs: (id: NodeId) => number;
+  /** Returns the time since the sent files of a volume were last checked for writes, or Infinity. Absent means 0. */
+  readonly fileCheckAgeMs?: (id: VolumeId) => number;
   /** True while more than half of the main site's nodes are not responding. No task is replaced then. */
   readonly failoverSuspended: boolean;
   /** The generation of the newest routes, or 0 if there are none yet. */

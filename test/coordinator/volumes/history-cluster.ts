@@ -129,6 +129,7 @@ export class HistoryCluster {
       list: async ({ id }) => new Map((await this.disk(id).store.list()).map((volume) => [volume.name, volume])),
       assignRole: ({ id }, request) => this.disk(id).store.assignRole(request),
       checkFiles: async () => ({}),
+      inspectImage: async () => ({ isPresent: true, volumes: [] }),
       prepareImage: async () => undefined,
       swapInStagedData: ({ id }, request) => this.disk(id).store.activate(request),
     };

@@ -51,8 +51,8 @@ export class LongLivedCluster extends BaseObserver {
       delete: (host, name) => this.volumes.diskOf(host).entries.delete(name),
     });
     const volumeControllers = machine.moreControllers;
-    machine.moreControllers = (context, lifetime) => [
-      ...volumeControllers(context, lifetime),
+    machine.moreControllers = (context, lifetime, coordinator) => [
+      ...volumeControllers(context, lifetime, coordinator),
       ...images.controllers(context),
       ...createControllers(cluster, context, lifetime, (activity) => this.count(activity)),
     ];

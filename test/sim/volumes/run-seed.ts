@@ -77,15 +77,20 @@ export function addVolumeControllers(
 ): () => SimVolumeClients | undefined {
   const { machine } = cluster;
   let clients: SimVolumeClients | undefined;
-  machine.moreControllers = (context, lifetime) => {
+  machine.moreControllers = (context, lifetime, { fileCheckTimes }) => {
     clients = new SimVolumeClients(cluster, model, checks, lifetime);
     const ports = { clock: context.clock, random: machine.chance.port, hasher: simHasher, nextRunTime };
-    const { all, stagingCleanup } = createVolumeControllers(context, clients, {
-      commandContext: commandContextFactory({ ...ports, hasDnsHook: false }),
-      decrypt: (encrypted) => encrypted,
-      recoveryKey: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE",
-      newPassword: (name) => ({ id: simHasher.hash(name), sealed: btoa(name), isText: true }),
-    });
+    const { all, stagingCleanup } = createVolumeControllers(
+      context,
+      clients,
+      {
+        commandContext: commandContextFactory({ ...ports, hasDnsHook: false }),
+        decrypt: (encrypted) => encrypted,
+        recoveryKey: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE",
+        newPassword: (name) => ({ id: simHasher.hash(name), sealed: btoa(name), isText: true }),
+      },
+      fileCheckTimes,
+    );
     clients.stagingCleanup = stagingCleanup;
     return all;
   };

@@ -60,6 +60,7 @@ export class SimVolumeClients implements VolumeClients {
         const writes = this.#model.diskOf(host).writesOf(volume);
         return writes === undefined ? {} : { content: writes.length === 0 ? "sent" : "written" };
       }),
+    inspectImage: async () => ({ isPresent: true, volumes: [] }),
     prepareImage: (node) => this.#call(node, undefined, () => undefined),
     swapInStagedData: (node, request) =>
       this.#call(node, `activate ${request.volume} (${request.content.kind})`, (_, host) => {

@@ -82,7 +82,8 @@ export class CoordinatorMachine implements NetworkMachine {
   /** While set, the coordinator does not start. */
   isHalted = false;
   /** Creates further controllers for each process. */
-  moreControllers: (context: ControllerContext, lifetime: Lifetime) => readonly Controller[] = () => [];
+  moreControllers: (context: ControllerContext, lifetime: Lifetime, coordinator: Coordinator) => readonly Controller[] =
+    () => [];
   /** The simulation time at which the coordinator last resumed from a pause. */
   resumedMs = 0;
   #pausedMs = 0;
@@ -196,7 +197,10 @@ export class CoordinatorMachine implements NetworkMachine {
       onFatalError,
     });
     if (this.#isEnding) return;
-    const runner = new ControllerRunner([...controllers, ...this.moreControllers(coordinator.context, lifetime)], log);
+    const runner = new ControllerRunner(
+      [...controllers, ...this.moreControllers(coordinator.context, lifetime, coordinator)],
+      log,
+    );
     this.#running = {
       machine: this,
       lifetime,

@@ -6,7 +6,7 @@ import { nodeSupports } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import type { DataHistory } from "#core/model/volumes/data-history.ts";
 import type { State } from "#core/model/world.ts";
-import type { PrepareImageRequest } from "#core/protocol/image-calls.ts";
+import type { InspectImageRequest, InspectImageResponse, PrepareImageRequest } from "#core/protocol/image-calls.ts";
 import type {
   ActivateRequest,
   ActivateResponse,
@@ -34,6 +34,7 @@ export type VolumeStoreClient = {
    */
   readonly assignRole: (node: Node, request: AssignRoleRequest) => Promise<DataHistory>;
   readonly checkFiles: (node: Node, request: CheckFilesRequest) => Promise<CheckFilesResponse>;
+  readonly inspectImage: (node: Node, request: InspectImageRequest) => Promise<InspectImageResponse>;
   /** Resolves when the node has the image of a task that moves there, or at once if its agent is too old for that. */
   readonly prepareImage: (node: Node, request: PrepareImageRequest) => Promise<void>;
   /** Swaps the data of a staging volume into the volume. The replaced data is kept. */
@@ -68,6 +69,7 @@ export function createVolumeStoreClient(agents: AgentClient, getState: () => Sta
     },
     assignRole: (node, json) => agents.requestJson(node, "assignVolumeRole", { json }, TIMEOUT_MS),
     checkFiles: (node, json) => agents.requestJson(node, "checkVolumeFiles", { json }, TIMEOUT_MS),
+    inspectImage: (node, json) => agents.requestJson(node, "inspectImage", { json }, TIMEOUT_MS),
     prepareImage: async (node, json) =>
       void (await agents.requestJson(node, "prepareImage", { json }).catch(ignoreNotFound)),
     swapInStagedData: (node, json) => agents.requestJson(node, "activateVolume", { json }),

@@ -1,14 +1,16 @@
 // Lets volumes that have only sent files follow their services, when these cannot stay on their node. From a node that
-// answers they move like data, because a task may still write as it stops. Otherwise the new node gets the sent files.
-// The scheduler runs this before each plan, so that a drain or a shutdown waits for the move. Pure.
+// answers they move like data, because a task may still write as it stops. Otherwise the new node gets the sent files,
+// unless a task may have written unseen. The scheduler runs this before each plan, so that a drain or a shutdown waits
+// for the move. Pure.
 
 import { byName } from "../../base/compare.ts";
 import { type IdSource, type NodeId, idSourceFrom } from "../../base/ids.ts";
 import { findUnmetConstraint } from "../../facts/nodes/node-constraints.ts";
 import { engineDownCondition, nodeName } from "../../facts/nodes/nodes.ts";
+import { pollIntervalMsOf } from "../../facts/nodes/sites.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { isCompleted, isDownDuringEngineOutage, templateOf } from "../../facts/services/tasks.ts";
-import { nodesWith, pinOf } from "../../facts/volumes/copies.ts";
+import { copyOn, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
 import { isConfiguration } from "../../facts/volumes/sent-files.ts";
 import { dataOf } from "../../facts/volumes/task-data.ts";
@@ -24,6 +26,7 @@ import { ClusterView } from "../../plan/view/cluster-view.ts";
 import { type ConfigurationGroup, configurationGroupOf } from "../../volumes/configuration-groups.ts";
 import { putPin } from "../../volumes/copy-list.ts";
 import { makeCurrent } from "../../volumes/make-current.ts";
+import { observe } from "../../volumes/observe.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { type CommandOutcome, eventOf, outcomeOf } from "../base/command.ts";
 import { keepCompleted } from "./completed-services.ts";
@@ -31,6 +34,8 @@ import { stopTasksOnOtherNodes } from "./volumes.ts";
 
 /** Each attempt may stop the services, so a move that has failed is not repeated at once. */
 const MOVE_RETRY_MS = 120_000;
+/** How long before the loss of its node a volume must have been checked. Large folders are checked every 30 s. */
+const MAX_UNCHECKED_MS = 60_000;
 
 type Relocation = {
   readonly changes: readonly Change[];
@@ -109,7 +114,7 @@ function tasksOf(state: State, { volumes }: ConfigurationGroup): readonly Task[]
 }
 
 function relocate(input: Input): CommandOutcome<void> | undefined {
-  const act = mustFailOver(input) ? failOver : mustMove(input) ? startMove : undefined;
+  const act = mustFailOver(input) ? failOverUnlessWritten : mustMove(input) ? startMove : undefined;
   const nodeId = act && chooseNode(input);
   return nodeId === undefined ? undefined : act?.(input, nodeId);
 }
@@ -160,6 +165,37 @@ function chooseNode({ world, view, group }: Input): NodeId | undefined {
     return oldNodeIds.includes(id) ? OLD_COPY_REASON : findObstacle(world, group, id);
   });
   return "nodeId" in best ? best.nodeId : undefined;
+}
+
+/** A volume whose content is unknown counts as data, until its node is back and has checked it. */
+function failOverUnlessWritten(input: Input, to: NodeId): CommandOutcome<void> | undefined {
+  const { state, presence } = input.world;
+  const { nodeId, volumes } = input.group;
+  const doubts = volumes.flatMap((volume) => {
+    const reason = unseenWritesReason(input.world, volume, nodeId);
+    return reason === undefined ? [] : { volume, reason };
+  });
+  if (doubts.length === 0) return failOver(input, to);
+  // The next check of a node that answers would undo the change.
+  if (presence.get(nodeId) === "ready") return undefined;
+  const changeSet = new ChangeSet();
+  for (const { volume, reason } of doubts) {
+    changeSet.addChange(putPin(observe(pinOf(state, volume.id), { kind: "content", nodeId, content: undefined })));
+    const message = `a task may have written to '${volume.folder?.path}', because ${reason}. So the services of volume ${volume.name} wait for ${nodeName(state, nodeId)}`;
+    changeSet.addEvent(eventOf("volume.written", volume, message));
+  }
+  return changeSet.finish(undefined);
+}
+
+function unseenWritesReason(world: World, { id }: Volume, nodeId: NodeId): string | undefined {
+  const [pin, node] = [pinOf(world.state, id), world.state.node.get(nodeId)];
+  if (copyOn(pin, nodeId, "current")?.content !== "sent") return undefined;
+  if (pin.expectsWrites === true) return "its image declares a VOLUME there";
+  if (node === undefined || world.presence.get(nodeId) === "ready") return undefined;
+  const uncheckedMs = (world.fileCheckAgeMs?.(id) ?? 0) - world.unresponsiveMs(nodeId);
+  return uncheckedMs > pollIntervalMsOf(node, MAX_UNCHECKED_MS)
+    ? "davit could not check it shortly before its node was lost"
+    : undefined;
 }
 
 function failOver({ world: { state }, view, newId, group }: Input, to: NodeId): CommandOutcome<void> {

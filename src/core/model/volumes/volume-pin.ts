@@ -99,6 +99,8 @@ export type VolumePin = {
   readonly wasBroughtBack?: true;
   /** The `outsidePaths` that the node with the current data has last reported. */
   readonly outsidePaths?: readonly string[];
+  /** For a `./folder`: set if a task mounts it where its image declares a VOLUME, so that writes must be expected. */
+  readonly expectsWrites?: true;
   /** When davit last began to move the volume by itself. A move that succeeds clears it. */
   readonly lastMoveAttemptAtMs?: number;
   /** Why no node is suitable for the second copy that the volume should have. */
