@@ -15,6 +15,7 @@ import type { NodeJoiner } from "./nodes/join.ts";
 import type { AccessLinks } from "./nodes/node-access.ts";
 import type { VolumeClient } from "./volumes/clients/volume-client.ts";
 import type { VolumeStoreClient } from "./volumes/clients/volume-store-client.ts";
+import type { DatabaseController } from "./volumes/database-controller.ts";
 import type { StagingCleanupController } from "./volumes/staging-cleanup-controller.ts";
 import type { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
 import type { VolumeTransferController } from "./volumes/volume-transfer-controller.ts";
@@ -52,6 +53,7 @@ export type BackendInput = ContextSources & {
   >;
   readonly volumeStore: Pick<VolumeStoreClient, "list" | "checkFiles">;
   readonly transfers: Pick<VolumeTransferController, "checkMove">;
+  readonly databases: Pick<DatabaseController, "known" | "refresh">;
   readonly backups: Pick<VolumeBackupController, "listSnapshots" | "listSourceSnapshots">;
   readonly stagingCleanup: Pick<StagingCleanupController, "checkAgain">;
   /** Returns the reason why the host of a removed node has not been cleaned up yet. */

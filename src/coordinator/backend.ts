@@ -187,6 +187,8 @@ function volumeCalls(input: BackendInput) {
       }),
     volumeFingerprint: (id, name) => input.volumes.fingerprint(nodeOf(input, id), name),
     checkOldData: (id, ...names) => input.volumes.checkOldData(nodeOf(input, id), ...names),
+    knownDatabase: (id, place) => input.databases.known(id, place),
+    lookForDatabases: (data) => input.databases.refresh(data),
     checkVolumeMove: (transfer) => input.transfers.checkMove(transfer),
     discardStagedImport: (id, volume) =>
       input.volumes.discardStaging(nodeOf(input, id), volume).finally(() => input.stagingCleanup.checkAgain(id)),

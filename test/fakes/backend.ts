@@ -22,12 +22,14 @@ import { NotificationController } from "#coordinator/notifications/notification-
 import { createSender } from "#coordinator/notifications/sender.ts";
 import { createStandbyOperations } from "#coordinator/pair/hosts/operations.ts";
 import { createBackupRunner } from "#coordinator/state-backups/backups.ts";
+import { DatabaseController } from "#coordinator/volumes/database-controller.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { asId, type NodeId, type TaskId } from "#core/base/ids.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
 import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
 import type { AuditEntry, DavitEvent, CurrentListener } from "#core/model/records.ts";
+import type { DataPlace, FoundDatabase } from "#core/model/volumes/database-files.ts";
 import { applyChanges, type State, type World } from "#core/model/world.ts";
 import type { InspectImageResponse } from "#core/protocol/image-calls.ts";
 import type { TaskStreamRequest } from "#core/protocol/task-streams.ts";
@@ -79,6 +81,7 @@ class FakeCluster {
   needsUpgrade: (id: NodeId) => boolean = () => false;
   /** Hosts whose join is in progress. */
   hostsJoining: readonly JoiningHost[] = [];
+  databaseIn: (place: DataPlace) => FoundDatabase | null = () => null;
   /** The actor of each join. The real join writes it to the audit trail together with the node. */
   readonly joinedBy: string[] = [];
   /** The upgrade requests received so far, with their nodes. */
@@ -432,6 +435,9 @@ export async function createTestBackend(
   const pair = new FakePair(() => queue.state);
   const backend: Backend = createBackend({
     ...around.hosts,
+    databases: new DatabaseController(context, async (_node, places) =>
+      places.map((place) => around.databaseIn(place)),
+    ),
     queue,
     store,
     coordinator,

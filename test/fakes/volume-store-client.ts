@@ -13,6 +13,7 @@ export function agreeableStore(swapInStagedData: VolumeStoreClient["swapInStaged
     },
     checkFiles: async () => ({}),
     inspectImage: async () => ({ isPresent: true, volumes: [] }),
+    findDatabases: async () => [],
     prepareImage: async () => undefined,
     swapInStagedData,
   };

@@ -33,6 +33,7 @@ const KINDS: Readonly<Record<ClusterProblem["kind"], Coverage>> = {
   service_adopted: { endedIn: "restore" },
   service_in_maintenance: { endedIn: "services" },
   service_data_at_risk: { endedIn: "placement" },
+  service_shares_database: { endedIn: "shared-databases" },
   service_apart: { because: NEEDS_EDIT, shownIn: "placement" },
   service_on_one_node: { endedIn: "placement" },
   service_at_maximum: { because: NEEDS_EDIT },

@@ -16,6 +16,7 @@ import type { ConnectionFailure } from "#core/base/errors.ts";
 import type { NodeId, TaskId, TokenId } from "#core/base/ids.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import type { ValidatedCertificate } from "#core/commands/network/certificates.ts";
+import type { CommonData } from "#core/facts/volumes/shared-data.ts";
 import type { CoordinatorPause } from "#core/lease/acceptance.ts";
 import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
 import type { SecretValue } from "#core/model/access/secret.ts";
@@ -31,6 +32,7 @@ import type {
   CurrentListener,
 } from "#core/model/records.ts";
 import type { PortSpec } from "#core/model/services/service-spec.ts";
+import type { DataPlace, FoundDatabase } from "#core/model/volumes/database-files.ts";
 import type { BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
 import type { VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { World } from "#core/model/world.ts";
@@ -255,6 +257,9 @@ export interface Backend {
    * nodes' current state.
    */
   checkVolumeMove(transfer: VolumeTransfer): Promise<void>;
+  /** Asks the nodes again for what `knownDatabase` returns. Never rejects. */
+  lookForDatabases(data: readonly CommonData[]): Promise<void>;
+  knownDatabase(id: NodeId, place: DataPlace): FoundDatabase | undefined;
   /**
    * Lists the backups of a volume, oldest first. The node `viaNode` reads the list with the backup program restic.
    * `mayInstall` allows installing restic on that node.

@@ -37,6 +37,8 @@ export const BACKEND_VERDICTS = {
   checkOldData: "pass",
   discardStagedImport: "pass",
   checkVolumeMove: "pass",
+  lookForDatabases: "pass",
+  knownDatabase: "pass",
   // Nodes.
   evictImages: "refuse",
   joinNode: "refuse",

@@ -51,7 +51,7 @@ export type ViewDependencies = {
     Backend,
     "world" | "nowMs" | "nodeSessionStatus" | "renewalJitterOf" | "controllers" | "storageStatus" | "notifications"
   > &
-    Partial<Pick<Backend, "standby" | "ownNodeId" | "usage">>;
+    Partial<Pick<Backend, "standby" | "ownNodeId" | "usage" | "knownDatabase">>;
   /**
    * Set for a confined token, whose backend shows only the token's own stacks. That backend cannot tell which grants
    * (permissions from an admin) a stack needs, because the answer depends on the other stacks.

@@ -93,6 +93,8 @@ export type ErrorKind =
   | "no_space_for_both"
   /** No other node can take a volume and run its services. */
   | "no_suitable_node"
+  /** The change would add a replica on the directory of a database server. */
+  | "shared_database"
   /** A backup was refused, because a new or empty volume could displace earlier backups. */
   | "backup_refused"
   /** Like `backup_refused`, where the backups are those of an earlier volume with the same name. */

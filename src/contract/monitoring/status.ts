@@ -79,6 +79,7 @@ const clusterProblemSchema = z
     problemVariant("service_adopted", {}),
     problemVariant("service_in_maintenance", {}),
     problemVariant("service_data_at_risk", {}),
+    problemVariant("service_shares_database", {}),
     problemVariant("service_apart", {}),
     problemVariant("service_on_one_node", {}),
     problemVariant("service_at_maximum", {}),

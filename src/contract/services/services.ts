@@ -237,6 +237,7 @@ const serviceRequestSchema = z
   .openapi("ServiceRequest");
 export type ServiceRequest = Infer<typeof serviceRequestSchema>;
 
+export const sharedDatabaseParam = booleanParam("add replicas even on the directory of a database server");
 const pullParam = booleanParam("look for a newer image of the tag in its registry");
 
 const rollbackSchema = z.strictObject({ to: optional(z.int().min(1)) }).openapi("Rollback");
@@ -252,7 +253,7 @@ export const listServices = endpoint("GET /v1/services", {
 export const createService = endpoint("POST /v1/services", {
   summary: "Creates one service, which needs no stack",
   access: "deploy",
-  query: z.strictObject({ pull: pullParam }),
+  query: z.strictObject({ pull: pullParam, allowSharedDatabase: sharedDatabaseParam }),
   body: serviceRequestSchema,
   answer: changedServiceSchema,
   status: 201,
@@ -263,7 +264,11 @@ export const replaceService = endpoint("PUT /v1/services/{ref}", {
   summary: "Replaces the whole specification of a service. An equal one changes nothing",
   access: "deploy",
   ifMatch: true,
-  query: z.strictObject({ pull: pullParam, force: booleanParam("replace the tasks even if nothing changes") }),
+  query: z.strictObject({
+    pull: pullParam,
+    force: booleanParam("replace the tasks even if nothing changes"),
+    allowSharedDatabase: sharedDatabaseParam,
+  }),
   body: serviceRequestSchema,
   answer: changedServiceSchema,
   etag: true,
@@ -293,6 +298,7 @@ export const scaleService = endpoint("POST /v1/services/{ref}/scale", {
   summary: "Sets the number of replicas",
   access: "deploy",
   ifMatch: true,
+  query: z.strictObject({ allowSharedDatabase: sharedDatabaseParam }),
   body: scaleSchema,
   answer: changedServiceSchema,
   etag: true,
@@ -302,6 +308,7 @@ export const updateService = endpoint("POST /v1/services/{ref}/update", {
   summary: "Changes parts of the specification, or replaces all tasks (`force`)",
   access: "deploy",
   ifMatch: true,
+  query: z.strictObject({ allowSharedDatabase: sharedDatabaseParam }),
   body: servicePatchSchema,
   answer: serviceSchema,
   etag: true,

@@ -5,7 +5,7 @@ import { endpoint, booleanParam } from "../base/endpoint.ts";
 import type { Infer } from "../base/infer.ts";
 import { optional, text, integer, timestamp } from "../base/response-fields.ts";
 import { stackInputsSchema, stackProjectSchema, stackSpecSchema } from "./service-spec.ts";
-import { serviceSchema } from "./services.ts";
+import { serviceSchema, sharedDatabaseParam } from "./services.ts";
 import { taskSchema } from "./tasks.ts";
 
 const stackSchema = z
@@ -108,6 +108,7 @@ export const deployStack = endpoint("PUT /v1/stacks/{name}", {
     pull: booleanParam("update the services whose tag has a newer image in its registry"),
     partial: booleanParam("deploy only the services in the body, and remove nothing"),
     dryRun: booleanParam("only show the plan"),
+    allowSharedDatabase: sharedDatabaseParam,
     expiresIn: z
       .string()
       .regex(/^(?:[1-9]\d{0,8}|never)$/, "write a number of seconds, or never")

@@ -8,6 +8,7 @@ import type { FileCheckTimes } from "../base/file-check-times.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
 import type { VolumeReplicaClient } from "./clients/replica-calls.ts";
 import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
+import { DatabaseController } from "./database-controller.ts";
 import { NodeSlots } from "./node-slots.ts";
 import { SentFilesController } from "./sent-files-controller.ts";
 import { StagingCleanupController, type StagingCleanupControllerInput } from "./staging-cleanup-controller.ts";
@@ -28,6 +29,7 @@ export type VolumeControllers = {
   readonly transfers: VolumeTransferController;
   readonly backups: VolumeBackupController;
   readonly stagingCleanup: StagingCleanupController;
+  readonly databases: DatabaseController;
   /** In the order in which they start. */
   readonly all: readonly Controller[];
 };
@@ -54,6 +56,7 @@ export function createVolumeControllers(
     restic,
     onRestoreEnded: (nodeId) => stagingCleanup.checkAgain(nodeId),
   });
+  const databases = new DatabaseController(context, store.findDatabases);
   const all = [
     deletions,
     transfers,
@@ -62,6 +65,7 @@ export function createVolumeControllers(
     new VolumeInventoryController(context, { store, createIdGenerator: () => backupInput.commandContext().newId }),
     new SentFilesController(context, { store, checkTimes, commandContext: backupInput.commandContext }),
     stagingCleanup,
+    databases,
   ];
-  return { transfers, backups, stagingCleanup, all };
+  return { transfers, backups, stagingCleanup, databases, all };
 }

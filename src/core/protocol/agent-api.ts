@@ -7,6 +7,7 @@ import type { NodeTrafficStats } from "../model/network/traffic-stats.ts";
 import type { UsageReading } from "../model/nodes/usage-counters.ts";
 import type { CurrentListener } from "../model/records.ts";
 import type { DataHistory } from "../model/volumes/data-history.ts";
+import type { DataPlace, FoundDatabase } from "../model/volumes/database-files.ts";
 import type {
   CheckImageRequest,
   PruneImagesResponse,
@@ -114,6 +115,11 @@ type Messages = {
   listVolumes: { request: object; json: ListVolumesResponse };
   assignVolumeRole: { request: { json: AssignRoleRequest }; json: DataHistory };
   checkVolumeFiles: { request: { json: CheckFilesRequest }; json: CheckFilesResponse };
+  /** `found` has an entry for each place. Agents before davit 0.6.0 answer `not_found`. */
+  findDatabases: {
+    request: { json: { readonly places: readonly DataPlace[] } };
+    json: { readonly found: readonly (FoundDatabase | null)[] };
+  };
   activateVolume: { request: { json: ActivateRequest }; json: ActivateResponse };
   checkImage: { request: { json: CheckImageRequest }; json: CheckImageResponse };
   /** The body is a compressed image archive. */
@@ -180,6 +186,7 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   volumeOperation: { method: "POST", path: "/v1/volumes/operation", scope: "agent:host" },
   listVolumes: { method: "GET", path: "/v1/volumes", scope: "agent:observe" },
   assignVolumeRole: { method: "POST", path: "/v1/volumes/role", scope: "agent:host" },
+  findDatabases: { method: "POST", path: "/v1/volumes/find-databases", scope: "agent:host" },
   checkVolumeFiles: { method: "POST", path: "/v1/volumes/check-files", scope: "agent:host" },
   activateVolume: { method: "POST", path: "/v1/volumes/activate", scope: "agent:host" },
   checkImage: { method: "POST", path: "/v1/images/offer", scope: "agent:host" },

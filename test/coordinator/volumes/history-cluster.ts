@@ -130,6 +130,7 @@ export class HistoryCluster {
       assignRole: ({ id }, request) => this.disk(id).store.assignRole(request),
       checkFiles: async () => ({}),
       inspectImage: async () => ({ isPresent: true, volumes: [] }),
+      findDatabases: async () => [],
       prepareImage: async () => undefined,
       swapInStagedData: ({ id }, request) => this.disk(id).store.activate(request),
     };

@@ -61,6 +61,7 @@ export class SimVolumeClients implements VolumeClients {
         return writes === undefined ? {} : { content: writes.length === 0 ? "sent" : "written" };
       }),
     inspectImage: async () => ({ isPresent: true, volumes: [] }),
+    findDatabases: async () => [],
     prepareImage: (node) => this.#call(node, undefined, () => undefined),
     swapInStagedData: (node, request) =>
       this.#call(node, `activate ${request.volume} (${request.content.kind})`, (_, host) => {

@@ -137,6 +137,10 @@ const HANDLERS: {
     handle: async ({ volumeStore }, { json }) => await volumeStore.assignRole(await json()),
   },
   checkVolumeFiles: { format: "json", handle: async ({ sentFiles }, { json }) => await sentFiles.check(await json()) },
+  findDatabases: {
+    format: "json",
+    handle: async ({ volumeStore }, { json }) => ({ found: await volumeStore.databases.find((await json()).places) }),
+  },
   activateVolume: {
     format: "json",
     handle: async ({ volumeStore }, { json }) => await volumeStore.activate(await json()),

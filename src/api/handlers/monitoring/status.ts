@@ -16,6 +16,7 @@ import { pushShortfallBytes } from "#core/problems/coordinator.ts";
 import { type ClusterViews, findProblems } from "#core/problems/find-problems.ts";
 import { placementProblems } from "#core/problems/placement.ts";
 import { groupMissing } from "#core/problems/restore.ts";
+import { sharedDatabaseProblems } from "#core/problems/shared-databases.ts";
 import packageJson from "../../../../package.json" with { type: "json" };
 import { type Handlers, mutate } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
@@ -106,7 +107,10 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
       failedTaskId: failedTaskOfRollback(world.state, service)?.id,
     })),
     routeErrors: deps.backend.usage?.routeErrors(),
-    placementProblems: placementProblems(world, deps.backend.nowMs()),
+    placementProblems: [
+      ...placementProblems(world, deps.backend.nowMs()),
+      ...sharedDatabaseProblems(world.state, (id, place) => deps.backend.knownDatabase?.(id, place)),
+    ],
     runs: [...world.state.run.values()],
     ageMsOf: (isoTime) => deps.backend.nowMs() - Date.parse(isoTime),
     removedNodeOptionsOf: (volumeId) => ({

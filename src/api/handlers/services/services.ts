@@ -41,6 +41,7 @@ import {
 import { withImageDigests } from "../images/image-digests.ts";
 import { logStream } from "../logs/log-stream.ts";
 import { withCurrentListeners } from "./current-listeners.ts";
+import { checkSharedDatabases } from "./shared-databases.ts";
 
 export function serviceHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return { ...readHandlers(deps), ...writeHandlers(deps), ...wholeSpecHandlers(deps) };
@@ -101,19 +102,21 @@ function readHandlers(deps: ApiDependencies) {
 
 function writeHandlers(deps: ApiDependencies) {
   return {
-    "POST /v1/services/{ref}/scale": async ({ params, body, actor, ifMatch }) => {
+    "POST /v1/services/{ref}/scale": async ({ params, query, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.scale", params.ref);
       const { state } = deps.backend.world();
       // The warnings are about the data of earlier, removed volumes with the same names. They are computed before the
       // commit, because the new replicas get their volumes right after the commit.
       const warnings = keptReplicaDataWarnings(state, specOf(state, findService(deps, ref)), body.replicas);
       const command = scaleService({ ref, ifMatch, replicas: body.replicas });
+      await checkSharedDatabases(deps.backend, command, query);
       const { result } = await mutate(deps, actor, "service.scale", command);
       return { ...toView(deps, result), ...(warnings.length > 0 && { warnings }) };
     },
-    "POST /v1/services/{ref}/update": async ({ params, body, actor, ifMatch }) => {
+    "POST /v1/services/{ref}/update": async ({ params, query, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.update", params.ref);
       const { command } = await withImageDigests(deps.backend, updateService({ ref, ifMatch, patch: body }));
+      await checkSharedDatabases(deps.backend, command, query);
       return toView(deps, (await mutate(deps, actor, "service.update", command)).result);
     },
     "POST /v1/services/{ref}/rollback": async ({ params, body, actor, ifMatch }) => {
@@ -158,7 +161,7 @@ function wholeSpecHandlers(deps: ApiDependencies) {
     action: string,
     request: ServiceRequest,
     change: Command<DeployResult>,
-    pull = false,
+    query: { readonly pull?: boolean | undefined; readonly allowSharedDatabase?: boolean | undefined },
   ) => {
     const { spec, volumes = [] } = request;
     requireStackAccess(deps, actor, action, spec.stack);
@@ -166,18 +169,19 @@ function wholeSpecHandlers(deps: ApiDependencies) {
     const withExpiry =
       spec.stack === undefined ? change : withLifetime({ name: spec.stack, volumes }, undefined, change);
     const command = await withCurrentListeners(deps.backend, [spec], withExpiry);
-    const resolved = await withImageDigests(deps.backend, command, pull);
+    const resolved = await withImageDigests(deps.backend, command, query.pull);
+    await checkSharedDatabases(deps.backend, resolved.command, query);
     const { result } = await mutate(deps, actor, action, resolved.command, spec.name);
     const warnings = [...result.warnings, ...resolved.warnings];
     return { ...toView(deps, findService(deps, spec.name)), ...(warnings.length > 0 && { warnings }) };
   };
   return {
     "POST /v1/services": ({ query, body, actor }) =>
-      apply(actor, "service.create", body, deployOneService(body), query.pull),
+      apply(actor, "service.create", body, deployOneService(body), query),
     "PUT /v1/services/{ref}": ({ params, query, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.update", params.ref);
       const command = deployOneService(body, { ref, ifMatch, force: query.force === true });
-      return apply(actor, "service.update", body, command, query.pull);
+      return apply(actor, "service.update", body, command, query);
     },
   } satisfies Partial<Handlers<typeof contract>>;
 }

@@ -28,6 +28,7 @@ import { encryptSecrets } from "../access/secrets.ts";
 import { withImageDigests } from "../images/image-digests.ts";
 import { checkNotInUse, findExistingData, withExistingData } from "../volumes/existing-data.ts";
 import { withCurrentListeners } from "./current-listeners.ts";
+import { checkSharedDatabases } from "./shared-databases.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -118,6 +119,7 @@ function deployHandler(
       ),
       query.pull,
     );
+    await checkSharedDatabases(backend, command, query);
     const warnings = [...imageWarnings, ...dataWarnings];
     if (isDryRun) {
       const { index: _indexAfterDeploy, expiresAtMs, ...planned } = backend.dryRun(command);

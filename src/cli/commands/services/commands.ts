@@ -23,6 +23,8 @@ import { parseVariables } from "../../base/labels.ts";
 import { variadicRefArgument, completeServiceNames, completeScaleArguments } from "../../base/refs.ts";
 import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
 import { type RollbackFlags, rollBackService } from "../../operations/deploy/roll-back-service.ts";
+import { createDatabaseConsent } from "../../operations/deploy/shared-database.ts";
+import type { YesFlag } from "../../operations/project/conflict.ts";
 import { findService, PROJECT_FLAGS, type ProjectFlags } from "../../operations/project/project.ts";
 import {
   variadicServiceArgument,
@@ -150,8 +152,10 @@ const serviceInspect = buildCommand<{ readonly json: boolean }, [string], CliCon
   },
 });
 
+type ScaleFlags = WaitFlags & YesFlag & Pick<ProjectFlags, "projectName">;
+
 /** davit service scale web=6 api=2 */
-export const serviceScale = buildCommand<WaitFlags & Pick<ProjectFlags, "projectName">, string[], CliContext>({
+export const serviceScale = buildCommand<ScaleFlags, string[], CliContext>({
   docs: { brief: "change the number of replicas" },
   parameters: {
     positional: variadicRefArgument(
@@ -159,8 +163,12 @@ export const serviceScale = buildCommand<WaitFlags & Pick<ProjectFlags, "project
       "service and number of replicas, such as web=6",
       completeScaleArguments,
     ),
-    aliases: { p: "projectName" },
-    flags: { ...WAIT_FLAGS, projectName: PROJECT_FLAGS.projectName },
+    aliases: { p: "projectName", y: "yes" },
+    flags: {
+      ...WAIT_FLAGS,
+      projectName: PROJECT_FLAGS.projectName,
+      yes: booleanFlag("add replicas even on the directory of a database server"),
+    },
   },
   async func(flags, ...scaleArgs) {
     const fullNameOf = async (ref: string): Promise<string> =>
@@ -177,7 +185,10 @@ export const serviceScale = buildCommand<WaitFlags & Pick<ProjectFlags, "project
     printTargetCluster(this);
     const services: AwaitedService[] = [];
     for (const { ref, replicas } of targets) {
-      const service = await client("POST /v1/services/{ref}/scale", { ref, body: { replicas } });
+      const withConsent = createDatabaseConsent(this, flags.yes);
+      const service = await withConsent((consent) =>
+        client("POST /v1/services/{ref}/scale", { ref, body: { replicas }, ...consent }),
+      );
       printResult(this, `${service.name} is scaled to ${replicas}`);
       const { spec } = await client("GET /v1/services/{ref}", { ref: service.id });
       const volumes = await client("GET /v1/volumes");

@@ -26,6 +26,7 @@ import { lifetimeQuery } from "./preview.ts";
 import { printPorts } from "./print-ports.ts";
 import { renderPlan } from "./render-plan.ts";
 import { renderResult } from "./render-result.ts";
+import { createDatabaseConsent } from "./shared-database.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
 import { uploadFolders } from "./upload-folders.ts";
 
@@ -52,7 +53,7 @@ export async function deployStack(
   loaded: LoadedStack,
   flags: WaitFlags &
     Pick<DeployFlags, "dryRun" | "json" | "expires"> &
-    Partial<Pick<DeployFlags, "pull" | "forceRecreate">>,
+    Partial<Pick<DeployFlags, "pull" | "forceRecreate" | "yes">>,
 ): Promise<readonly ServiceView[]> {
   const client = await context.client();
   const { stack, merged, directory, project, isPartial = false, startedAtMs } = loaded;
@@ -65,11 +66,12 @@ export async function deployStack(
   printTargetCluster(context);
   const warnAboutVolumes = await createVolumeWarner(context, stack);
   const query = { name: stack.name, partial: isPartial, ...(flags.pull === true ? { pull: true } : {}), ...lifetime };
+  const withConsent = createDatabaseConsent(context, flags.yes === true || flags.dryRun);
   const { plan, editedNames, checkEdits } = await sendStack(
     context,
     { ...loaded, stack: body },
     flags.dryRun,
-    (request) => client("PUT /v1/stacks/{name}", { ...query, ...request }),
+    (request) => withConsent((consent) => client("PUT /v1/stacks/{name}", { ...query, ...request, ...consent })),
   ).catch((error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)));
   if (flags.json) printJson(context, plan);
   else printResult(context, renderPlan(plan));

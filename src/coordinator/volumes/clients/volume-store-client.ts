@@ -5,6 +5,7 @@ import { DavitError, ignoreNotFound } from "#core/base/errors.ts";
 import { nodeSupports } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import type { DataHistory } from "#core/model/volumes/data-history.ts";
+import type { DataPlace, FoundDatabase } from "#core/model/volumes/database-files.ts";
 import type { State } from "#core/model/world.ts";
 import type { InspectImageRequest, InspectImageResponse, PrepareImageRequest } from "#core/protocol/image-calls.ts";
 import type {
@@ -21,6 +22,8 @@ import type { AgentClient } from "../../agent-client/client.ts";
 
 /** Timeout for requests that touch only a few small files per volume. */
 const TIMEOUT_MS = 30_000;
+/** A user who adds a replica waits for the answer, and the command line waits 10 s for the coordinator. */
+const DATABASES_TIMEOUT_MS = 7_000;
 
 export type VolumeStoreClient = {
   /**
@@ -34,6 +37,8 @@ export type VolumeStoreClient = {
    */
   readonly assignRole: (node: Node, request: AssignRoleRequest) => Promise<DataHistory>;
   readonly checkFiles: (node: Node, request: CheckFilesRequest) => Promise<CheckFilesResponse>;
+  /** The result has an entry for each place. */
+  readonly findDatabases: (node: Node, places: readonly DataPlace[]) => Promise<readonly (FoundDatabase | null)[]>;
   readonly inspectImage: (node: Node, request: InspectImageRequest) => Promise<InspectImageResponse>;
   /** Resolves when the node has the image of a task that moves there, or at once if its agent is too old for that. */
   readonly prepareImage: (node: Node, request: PrepareImageRequest) => Promise<void>;
@@ -69,6 +74,8 @@ export function createVolumeStoreClient(agents: AgentClient, getState: () => Sta
     },
     assignRole: (node, json) => agents.requestJson(node, "assignVolumeRole", { json }, TIMEOUT_MS),
     checkFiles: (node, json) => agents.requestJson(node, "checkVolumeFiles", { json }, TIMEOUT_MS),
+    findDatabases: async (node, places) =>
+      (await agents.requestJson(node, "findDatabases", { json: { places } }, DATABASES_TIMEOUT_MS)).found,
     inspectImage: (node, json) => agents.requestJson(node, "inspectImage", { json }, TIMEOUT_MS),
     prepareImage: async (node, json) =>
       void (await agents.requestJson(node, "prepareImage", { json }).catch(ignoreNotFound)),

@@ -19,6 +19,7 @@ import type { Clock } from "#ports/clock.ts";
 import { type EngineVolume, type EngineVolumes, isInDockerFolder } from "#ports/engine-volumes.ts";
 import { activeContainersOf, checkRemovable } from "../base/check-containers.ts";
 import { LAST_BACKUP_FILE, parseLastBackup } from "../base/last-backup.ts";
+import { DatabaseFinder } from "./find-database.ts";
 import { HistoryFiles, type VolumeData } from "./history-files.ts";
 import {
   activatedHistory,
@@ -50,12 +51,14 @@ export type VolumeStoreInput = {
 type OpenVolume = VolumeData & { readonly volume: EngineVolume };
 
 export class VolumeStore {
+  readonly databases: DatabaseFinder;
   readonly #input: VolumeStoreInput;
   readonly #files: HistoryFiles;
   readonly #queues = new QueuesByKey(() => new SerialQueue());
 
   constructor(input: VolumeStoreInput) {
     this.#input = input;
+    this.databases = new DatabaseFinder(input.volumes);
     this.#files = new HistoryFiles(input.disk);
   }
 

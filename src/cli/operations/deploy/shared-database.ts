@@ -1,0 +1,24 @@
+// Gets the user's consent when the coordinator refuses to add a replica on the directory of a database server.
+
+import { DavitError, kindOf, reasonOf } from "#core/base/errors.ts";
+import { askYesNo, type CliContext, printInfo } from "../../base/context.ts";
+
+type Consent = { readonly allowSharedDatabase?: true };
+type WithConsent = <Result>(send: (consent: Consent) => Promise<Result>) => Promise<Result>;
+
+/**
+ * Returns a function that sends a request, and repeats it after the user has agreed. It asks at most once. Even with
+ * `yes`, the first request has no consent, so that the danger is named, and an older coordinator understands it.
+ */
+export function createDatabaseConsent(context: CliContext, yes: boolean): WithConsent {
+  let consent: Consent = {};
+  return (send) =>
+    send(consent).catch(async (error: unknown) => {
+      if (kindOf(error) !== "shared_database" || !(yes || context.canPrompt)) throw error;
+      printInfo(context, `warning: ${reasonOf(error)}`);
+      if (!yes && !(await askYesNo(context, "Add the replicas anyway?")))
+        throw new DavitError("conflict", "the replicas were not added");
+      consent = { allowSharedDatabase: true };
+      return await send(consent);
+    });
+}
