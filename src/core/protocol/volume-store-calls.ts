@@ -13,7 +13,7 @@ export type StoredVolume = {
   /** Absent if no agent has recorded a history, or if davit 0.2.0 replaced the data afterwards. */
   readonly history?: DataHistory;
   readonly labels: Readonly<Record<string, string>>;
-  /** Paths below the volume's mount point whose files are not in the volume, because the image declares a VOLUME there. */
+  /** Paths near the volume's mount point whose files are not in the volume, because the image declares a VOLUME there. */
   readonly outsidePaths?: readonly string[];
   /** The last backup that this node has made of the volume. */
   readonly lastBackup?: BackupNote;

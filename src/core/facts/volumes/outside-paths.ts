@@ -1,5 +1,5 @@
-// Words the report of paths that lie below a volume's mount point, but whose data is not in the volume, because the
-// image declares them with VOLUME. Pure.
+// Words the report of paths that lie below or above a volume's mount point, but whose data is not in the volume,
+// because the image declares them with VOLUME. Pure.
 
 export function describeOutsidePaths(paths: readonly string[]): string {
   return `the files in ${paths.join(", ")} are not in the volume, because the image declares a separate VOLUME there`;

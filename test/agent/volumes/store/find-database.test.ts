@@ -6,6 +6,7 @@ import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { EngineVolume } from "#ports/engine-volumes.ts";
 import { DatabaseFinder } from "#workers/agent/volumes/store/find-database.ts";
+import { findPathsOutsideVolume } from "#workers/agent/volumes/store/outside-paths.ts";
 
 function volumeWith(files: string, name = "data"): EngineVolume {
   const path = join(mkdtempSync(join(tmpdir(), "davit-database-")), "_data");
@@ -41,4 +42,21 @@ test("the search for a database follows a subpath and a bound device, but no lin
   expect(await serverIn({ ...other, options: { o: "bind", device: `${project.path}/kv` } })).toBe("Redis");
   symlinkSync(`${project.path}/kv`, `${other.path}/link`);
   expect([await serverIn(other), await serverIn(other, "link")]).toEqual([undefined, undefined]);
+});
+
+test.each([
+  ["", "18/docker/PG_VERSION 18/docker/global/pg_control", ["/var/lib/postgresql"]],
+  ["PG_VERSION", "18/docker/PG_VERSION 18/docker/global/pg_control", []],
+  ["", "index.php", []],
+])("a volume with '%s' inside an image's VOLUME with '%s' lacks the paths %j", async (own, other, paths) => {
+  const [named, ofImage] = [volumeWith(own), volumeWith(other, "davit-image-volume.db")];
+  const mounts = [
+    { volume: named.name, target: "/var/lib/postgresql/data" },
+    { volume: ofImage.name, target: "/var/lib/postgresql" },
+  ];
+  const volumes = {
+    inspect: async (name: string) => (name === named.name ? named : ofImage),
+    containersUsing: async () => [{ id: "c", name: "db", state: "running", labels: {}, mounts } as const],
+  };
+  expect(await findPathsOutsideVolume(volumes, named.name)).toEqual(paths);
 });
