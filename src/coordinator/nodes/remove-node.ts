@@ -173,20 +173,24 @@ async function waitForDrain(
     );
     if (remaining.every(({ desired }) => desired !== "running")) assertEngineUp(coordinator.worldOf(queue.state), node);
     const elapsedMs = clock.bootMs() - startedMs;
-    if (remaining.length === 0)
+    // The last step of a move comes after its tasks have stopped, and takes along what they wrote as they did.
+    const isMoving = queue.state.volumeTransfer
+      .values()
+      .some(({ from, isAutomatic }) => from === node.id && isAutomatic === true);
+    if (remaining.length === 0 && !isMoving)
       return report({ step: "drain", state: "done", message: "no task is left on the node", elapsedMs });
     if (remaining.length < minRemaining) {
       minRemaining = remaining.length;
       lastProgressMs = clock.bootMs();
     }
     if (clock.bootMs() - lastProgressMs > DRAIN_TIMEOUT_MS) {
-      throw new DavitError(
-        "timeout",
-        `cannot remove ${node.name}: ${remaining.length} of its tasks are still there, and none has stopped for ${DRAIN_TIMEOUT_MS / 1_000} s`,
-        {
-          hint: `list these tasks with davit ps --node ${node.name}, or use --force to remove the node anyway. It stays drained until you run davit node activate ${node.name}`,
-        },
-      );
+      const obstacle =
+        remaining.length === 0
+          ? "the files of its services have been moving"
+          : `${remaining.length} of its tasks are still there, and none has stopped`;
+      throw new DavitError("timeout", `cannot remove ${node.name}: ${obstacle} for ${DRAIN_TIMEOUT_MS / 1_000} s`, {
+        hint: `list these tasks with davit ps --node ${node.name}, or use --force to remove the node anyway. It stays drained until you run davit node activate ${node.name}`,
+      });
     }
     await clock.sleep(DRAIN_POLL_INTERVAL_MS);
   }

@@ -24,7 +24,7 @@ afterEach(async () => {
   await lab.run("heal");
   await cluster.coordinator.untilConnected();
   await project.remove();
-  for (const node of cluster.nodes) await project.must(`davit node activate ${node}`);
+  for (const node of cluster.nodes) await project.run(`davit node activate ${node}`);
 });
 afterAll(() => cluster.down());
 
@@ -154,4 +154,16 @@ test("a sent folder that was written while the coordinator was down waits for it
   await lab.run("heal");
   await project.untilHealthy("web", 1);
   expect(await project.must("davit exec web ls /html")).toContain("upload");
+});
+
+test("a removal takes a sent folder along with its last write, and status names the lossless way to the data that stays", async () => {
+  const kv = { image: imageOf("redis"), command: "redis-server /data/redis.conf --dir /data", volumes: ["./kv:/data"] };
+  await deployOnN1("left", { kv, app: { image: WEB, volumes: ["data:/data"] } }, { "kv/redis.conf": "save 3600 1\n" });
+  await project.must("davit exec app touch /data/file && davit volume backup left_data --to /srv/left");
+  await project.must("davit exec kv redis-cli set key kept");
+  await untilUnwritten("left_kv");
+  await project.must("davit node rm n1");
+  await project.untilHealthy("kv", 1, ["n2"]);
+  expect(await project.must("davit exec kv redis-cli get key")).toBe("kept");
+  await untilStatus(/left_app.*Add the host again.*davit volume restore/s);
 });

@@ -1,6 +1,7 @@
 // Tests that a drain and a removal name what cannot leave the node before anything stops.
 
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import { removeNode } from "#core/commands/nodes/nodes.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import type { Serving } from "#test/api/serving.ts";
@@ -71,4 +72,13 @@ test.each([
   backend.run(120_000);
   const { remedy } = await problemOf(serving, "service_degraded");
   expect(/davit \w+ \w+/.exec(remedy)?.[0], remedy).toBe(command);
+});
+
+test("a node is not removed while its configuration is still moving away", async () => {
+  const { backend, client, id } = await serveShop();
+  const move = { id: asId<"volumeTransfer">("move"), volumeIds: [id], from: N1, to: N2, startedAtMs: 0 };
+  backend.model.state.volumeTransfer.set(move.id, { ...move, isAutomatic: true, isLocked: true });
+  const cli = new Harness({ client });
+  expect(await cli.run("node", "rm", "n1")).not.toBe(0);
+  expect(cli.stderr).toContain("the files of its services have been moving");
 });
