@@ -1,4 +1,4 @@
-// Finds the variables that the services of a loaded Compose file use, and those whose absence empties a value. Pure.
+// Finds the variables that the services of a loaded Compose file use, and those whose absence changes a value. Pure.
 
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import type { Environment } from "./tree/interpolate.ts";
@@ -11,34 +11,45 @@ export function usedVariables(merged: MapNode, services: readonly ServiceSpec[])
   ]);
 }
 
-/** Returns the variables that are not set, so that the service would lose a value or a part of one. */
-export function emptiedVariables(
-  merged: MapNode,
-  values: Environment,
-  {
-    deployed,
-    next,
-    isBuilt,
-  }: { readonly deployed: ServiceSpec; readonly next: ServiceSpec; readonly isBuilt: boolean },
-): readonly string[] {
+type ServiceUpdate = { readonly deployed: ServiceSpec; readonly next: ServiceSpec; readonly isBuilt: boolean };
+
+/** Without `emptied`, the service would lose a value or a part of one. `changed` also has those with another default. */
+export type UnsetVariables = { readonly emptied: readonly string[]; readonly changed: readonly string[] };
+
+export function unsetVariables(merged: MapNode, values: Environment, update: ServiceUpdate): UnsetVariables {
+  const { deployed, next, isBuilt } = update;
   const service = mapAt(mapAt(merged, "services"), next.name.slice(`${next.stack}_`.length));
-  if (service === undefined) return [];
+  if (service === undefined) return { emptied: [], changed: [] };
   const shared = ["configs", "secrets", "volumes", "networks"].flatMap(
     (key) => (get(service, key) && get(merged, key)) ?? [],
   );
-  const interpolated = [isBuilt ? service : withoutEntry(service, "build"), ...shared]
-    .flatMap(scalarsOf)
-    .flatMap(variablesWithoutDefault);
+  const scalars = [isBuilt ? service : withoutEntry(service, "build"), ...shared].flatMap(scalarsOf);
   // A name without a value in `environment`, and an optional `env_file`, leave a variable out without a warning.
   const isPassedOn = (name: string): boolean =>
     service.entries.has("env_file") || hasName(get(service, "environment"), name);
   const dropped = Object.keys(deployed.template.container.env).filter(
-    (name) => !Object.hasOwn(next.template.container.env, name) && isPassedOn(name),
+    (name) => !Object.hasOwn(next.template.container.env, name) && isPassedOn(name) && values[name] !== "",
   );
-  return [
-    ...interpolated.filter((name) => !Object.hasOwn(values, name)),
-    ...dropped.filter((name) => values[name] !== ""),
-  ];
+  const unchanged = unchangedValues(get(service, "environment"), update);
+  const inChangedValues = scalars
+    .filter((scalar) => !unchanged.includes(scalar))
+    .flatMap(({ origin }) => Object.keys(origin?.variables ?? {}));
+  const isUnset = (name: string): boolean => !Object.hasOwn(values, name);
+  return {
+    emptied: [...scalars.flatMap(variablesWithoutDefault).filter(isUnset), ...dropped],
+    changed: [...inChangedValues.filter(isUnset), ...dropped],
+  };
+}
+
+/** Returns the entries of `environment` whose values the deployed service has already. */
+function unchangedValues(
+  environment: ComposeNode | undefined,
+  { deployed, next }: ServiceUpdate,
+): readonly ComposeNode[] {
+  const isSame = (name = ""): boolean => deployed.template.container.env[name] === next.template.container.env[name];
+  if (environment?.kind === "map")
+    return [...environment.entries].flatMap(([name, { node }]) => (isSame(name) ? node : []));
+  return environment === undefined ? [] : scalarsOf(environment).filter(({ text }) => isSame(text.split("=")[0]));
 }
 
 function hasName(environment: ComposeNode | undefined, name: string): boolean {

@@ -28,7 +28,7 @@ import {
   readCompose,
 } from "../../operations/load/compose-files.ts";
 import { unlessYes, YES_FLAG } from "../../operations/project/conflict.ts";
-import { confirmEnvFiles, describeEnv } from "../../operations/project/env-files.ts";
+import { confirmEnvFiles, envToRecord } from "../../operations/project/env-files.ts";
 import { confirmDeployment } from "../../operations/project/other-project.ts";
 import { completeProjectServiceNames } from "../../operations/project/project.ts";
 import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
@@ -83,7 +83,7 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
     const deployment = { ...compose, stack: withSecrets(compose.stack), serviceNames, isPartial: names.length > 0 };
     if (!(await confirmDeployment(unlessYes(context, flags), deployment, flags))) return;
     if (!(await confirmEnvFiles(unlessYes(context, flags), selected, flags))) return;
-    const inputs = { env: describeEnv(context, compose) };
+    const inputs = { env: await envToRecord(context, compose, names.length > 0) };
     const buildAndDeploy = async (output: CliContext, dryRun: boolean): Promise<readonly ServiceView[]> => {
       const stack = withSecrets(await buildImages(output, { ...loadedStack, inputs }, builds, { ...flags, dryRun }));
       // The output of a build would push this warning off the screen.

@@ -1,9 +1,9 @@
 // Compares a command's env files with those of the stack's last deployment. A forgotten --env-file would give staging
-// the values of production, and a checkout without .env would deploy empty ones.
+// the values of production, and a missing file or line would replace a password by a default or by nothing.
 
 import { existsSync } from "node:fs";
 import { relative, resolve } from "node:path";
-import { emptiedVariables, usedVariables } from "#compose/used-variables.ts";
+import { type UnsetVariables, unsetVariables, usedVariables } from "#compose/used-variables.ts";
 import { RECORDED_ENV_LIMITS } from "#contract/base/constants.ts";
 import type { StackInputs } from "#contract/services/service-spec.ts";
 import { deepEqual } from "#core/base/canonical.ts";
@@ -17,8 +17,26 @@ import { findRecordedProject } from "./other-project.ts";
 type RecordedEnv = NonNullable<StackInputs["env"]>;
 type DeployFlags = { readonly dryRun: boolean; readonly build: boolean };
 
-/** Returns what a deployment records. Values are never among it. */
-export function describeEnv({ cwd }: CliContext, { env, directory, merged, stack }: ComposeResult): RecordedEnv {
+/**
+ * Returns what a deployment records. Values are never among it. A variable stays recorded while the shell stands in for
+ * its line, and while services that are not deployed now may have its value.
+ */
+export async function envToRecord(
+  context: CliContext,
+  compose: ComposeResult,
+  isPartial: boolean,
+): Promise<RecordedEnv> {
+  const { files, variables } = describeEnv(context, compose);
+  const recorded = await findRecordedEnv(context, compose);
+  const kept = recorded?.variables.filter((name) => isPartial || compose.env.variables.values[name]) ?? [];
+  return { files, variables: [...new Set([...variables, ...kept])].sort().slice(0, RECORDED_ENV_LIMITS.variables) };
+}
+
+async function findRecordedEnv(context: CliContext, { stack }: ComposeResult): Promise<RecordedEnv | undefined> {
+  return (await findRecordedProject(await context.client(), stack.name))?.inputs?.env;
+}
+
+function describeEnv({ cwd }: CliContext, { env, directory, merged, stack }: ComposeResult): RecordedEnv {
   const { values, origins } = env.variables;
   const used = usedVariables(merged, stack.services);
   const variables = Object.entries(origins)
@@ -29,58 +47,69 @@ export function describeEnv({ cwd }: CliContext, { env, directory, merged, stack
   const files = env.files.map((path) =>
     path.split("/")[1] === directory.split("/")[1] ? relative(directory, path) : path,
   );
-  return {
-    files: files.slice(0, RECORDED_ENV_LIMITS.files),
-    variables: variables.sort().slice(0, RECORDED_ENV_LIMITS.variables),
-  };
+  return { files: files.slice(0, RECORDED_ENV_LIMITS.files), variables };
 }
 
-/** Returns false if the user declines. Throws `conflict` if a deployment would empty values. `run` passes no flags. */
+/** Returns false if the user declines. Throws `conflict` if other files would empty values. `run` passes no flags. */
 export async function confirmEnvFiles(
   context: CliContext,
   compose: ComposeResult,
   flags?: DeployFlags,
 ): Promise<boolean> {
   const { name: stack } = compose.stack;
-  const recorded = (await findRecordedProject(await context.client(), stack))?.inputs?.env;
-  const { files } = describeEnv(context, compose);
-  if (recorded === undefined || deepEqual(recorded.files, files)) return true;
-  const emptied = flags === undefined ? [] : await findEmptied(context, compose, recorded, flags.build);
-  const loss = emptied.length === 0 ? "" : `. That would empty ${emptied.join(", ")}`;
+  const recorded = await findRecordedEnv(context, compose);
+  if (recorded === undefined) return true;
+  const { files, variables } = describeEnv(context, compose);
+  const hasSameFiles = deepEqual(recorded.files, files);
+  const suspects =
+    flags === undefined ? [] : recorded.variables.filter((name) => !hasSameFiles || !variables.includes(name));
+  const { emptied, changed } = await findUnset(context, compose, suspects, flags?.build === true);
+  if (hasSameFiles && changed.length === 0) return true;
   const toEmpty =
     emptied.length === 0 ? "" : `. To empty a variable on purpose, write ${emptied[0]}= before the command`;
-  const conflict: Conflict = {
-    stack,
-    verb: "deploy",
-    reason: toSingleLine(
-      `was deployed with ${listFiles(recorded.files)}, but this command reads ${listFiles(files)}${loss}`,
-    ),
-    hint: toSingleLine(
-      `${howToUse(context, compose, recorded)}${flags === undefined ? ". --deployed uses the deployed values" : toEmpty}`,
-    ),
-  };
+  const [reason, hint, question] = hasSameFiles
+    ? [
+        `would lose the value of ${changed.join(", ")}, which this command finds neither in an env file nor in the shell`,
+        `to keep a value, add its line to ${files.at(-1) ?? ".env"} again`,
+        `Deploy ${stack} without ${changed.join(", ")}?`,
+      ]
+    : [
+        `was deployed with ${listFiles(recorded.files)}, but this command reads ${listFiles(files)}${describeLoss({ emptied, changed })}`,
+        `${howToUse(context, compose, recorded)}${flags === undefined ? ". --deployed uses the deployed values" : toEmpty}`,
+        `Use ${listFiles(files)} for ${stack}?`,
+      ];
+  const conflict: Conflict = { stack, verb: "deploy", reason: toSingleLine(reason), hint: toSingleLine(hint) };
   if (flags?.dryRun === true) return warn(context, conflict);
-  if (emptied.length > 0) throw refusal(conflict);
-  return context.canPrompt
-    ? await ask(context, conflict, `Use ${listFiles(files)} for ${stack}?`)
-    : warn(context, conflict);
+  // A script may have removed a line on purpose.
+  if (!hasSameFiles && emptied.length > 0) throw refusal(conflict);
+  return context.canPrompt ? await ask(context, conflict, question) : warn(context, conflict);
 }
 
-async function findEmptied(
+function describeLoss({ emptied, changed }: UnsetVariables): string {
+  if (emptied.length > 0) return `. That would empty ${emptied.join(", ")}`;
+  return changed.length === 0 ? "" : `. It would lose the value of ${changed.join(", ")}`;
+}
+
+/** Returns those of `suspects` whose absence changes a deployed service. */
+async function findUnset(
   context: CliContext,
   { stack, merged, env }: ComposeResult,
-  recorded: RecordedEnv,
+  suspects: readonly string[],
   isBuilt: boolean,
-): Promise<readonly string[]> {
+): Promise<UnsetVariables> {
+  if (suspects.length === 0) return { emptied: [], changed: [] };
   const client = await context.client();
-  const emptied: string[] = [];
-  for (const { id, name } of await client("GET /v1/services", { stack: stack.name })) {
+  const searches = (await client("GET /v1/services", { stack: stack.name })).map(async ({ id, name }) => {
     const next = stack.services.find((service) => service.name === name);
-    if (next === undefined) continue;
+    if (next === undefined) return [];
     const { spec: deployed } = await client("GET /v1/services/{ref}", { ref: id });
-    emptied.push(...emptiedVariables(merged, env.variables.values, { deployed, next, isBuilt }));
-  }
-  return recorded.variables.filter((name) => emptied.includes(name));
+    return unsetVariables(merged, env.variables.values, { deployed, next, isBuilt });
+  });
+  const found = (await Promise.all(searches)).flat();
+  return {
+    emptied: suspects.filter((name) => found.some(({ emptied }) => emptied.includes(name))),
+    changed: suspects.filter((name) => found.some(({ changed }) => changed.includes(name))),
+  };
 }
 
 function listFiles(files: readonly string[]): string {

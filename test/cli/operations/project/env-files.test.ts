@@ -76,6 +76,51 @@ test("a missing env file is only a warning if its variables have defaults", asyn
   expect(await davit("deploy -d")).toMatchObject({ code: 0, said: expect.stringContaining("reads no env file") });
 });
 
+test.each([
+  "environment: {PASSWORD: $DB}",
+  "environment: ['KEY=${DB:-dev}']",
+  "environment: [DB]",
+  "command: 'serve ${DB:-dev}'",
+  "env_file: .env",
+])("a terminal asks before a missing line changes `%s`, and a script is warned once", async (keys) => {
+  const { davit, write, container } = await twoStacks(keys);
+  const before = await container();
+  write(".env", "");
+  const said = expect.stringContaining("would lose the value of DB");
+  expect(await davit("deploy -d", { answers: ["n"] })).toMatchObject({ code: 1, said });
+  expect(await container()).toEqual(before);
+  expect(await davit("deploy -d")).toMatchObject({ code: 0, said });
+  expect(await davit("deploy -d", { answers: ["n"] })).toMatchObject({ code: 0, asked: [] });
+});
+
+test("the question about a missing env file names the variable that would get its default", async () => {
+  const { davit, cwd } = await twoStacks("environment: {KEY: '${DB:-dev}'}");
+  rmSync(join(cwd, ".env"));
+  const { code, said, asked } = await davit("deploy -d", { answers: ["n"] });
+  expect([code, asked.length, said]).toEqual([1, 1, expect.stringContaining("would lose the value of DB")]);
+});
+
+test.each([
+  ["is emptied on purpose", "DB=", "{DB: $DB}"],
+  ["is no longer used", "", "{}"],
+  ["has its value as the default", "", "{DB: '${DB:-production}'}"],
+])("nothing is asked about a variable that %s", async (_, envFile, environment) => {
+  const { davit, write } = await twoStacks();
+  write(".env", envFile);
+  write("compose.yaml", `name: shop\nservices: {web: {image: web:v1, environment: ${environment}}}`);
+  expect(await davit("deploy -d", { answers: ["n"] })).toMatchObject({ code: 0, asked: [] });
+});
+
+test.each([
+  ["deploy -d other", {}],
+  ["deploy -d", { DB: "production" }],
+])("a missing line is still noticed after `davit %s` with %j in the shell", async (line, env) => {
+  const { davit, write } = await twoStacks("environment: {DB: $DB}}, other: {image: web:v1");
+  write(".env", "");
+  expect(await davit(line, { env, answers: ["n"] })).toMatchObject({ code: 0, asked: [] });
+  expect((await davit("deploy -d", { answers: ["n"] })).code).toBe(1);
+});
+
 test("a value in the shell does not stand in for a service's optional env_file", async () => {
   const { davit, cwd } = await twoStacks("env_file: [{path: .env, required: false}]");
   rmSync(join(cwd, ".env"));
