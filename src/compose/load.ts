@@ -13,6 +13,7 @@ import { KNOWN_KEYS } from "./keys/table.ts";
 import { profilesOf } from "./profiles.ts";
 import { AnonymousVolumes } from "./resources/anonymous-volumes.ts";
 import { Configs } from "./resources/configs.ts";
+import { warnOfUnusedDeviceKeys } from "./resources/device-volumes.ts";
 import { type DeployedPaths, type WritableFolder, LocalMounts } from "./resources/local-mounts.ts";
 import { Secrets, type SecretSource } from "./resources/secrets.ts";
 import type { ServiceContext } from "./resources/service-context.ts";
@@ -211,7 +212,7 @@ function readStack(
   const usedNames = new Set(declaredVolumes.map(({ spec }) => spec.name));
   const sources = localSources(merged, volumes);
   const localInput = { ...fileContext, home: environment["HOME"], stack: name, configs, usedNames, deployed };
-  const localMounts = new LocalMounts(localInput, sources);
+  const localMounts = new LocalMounts(localInput, sources, volumes);
   const anonymousVolumes = new AnonymousVolumes({ reader, stack: name, hash, usedNames });
   const allServices = new Set(reader.map(get(merged, "services"), "services")?.entries.keys());
   const envCharBudget = { remaining: MAX_ENV_CHARS };
@@ -240,6 +241,7 @@ function readStack(
   );
   if (reader.problems.length === 0) warnAboutOneShots(reader, activeServices, services);
   const allSpecs = withFunctions({ ...context, findBundle, merged, secretFiles }, services, activeServices);
+  if (reader.problems.length === 0) warnOfUnusedDeviceKeys(reader, merged, localMounts.devices, localMounts.volumes);
   const nonFolderVolumes = declaredVolumes.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));
   const stack = {
     name,

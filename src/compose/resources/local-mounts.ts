@@ -3,6 +3,7 @@
 
 import { posix } from "node:path";
 import type { LocalPathsView } from "#contract/volumes/volumes.ts";
+import { hasBackupOrReplica, withSettings } from "#core/commands/volumes/volume-settings.ts";
 import { isSystemPath } from "#core/facts/volumes/host-folders.ts";
 import type { Mount, VolumeMount } from "#core/model/services/mounts.ts";
 import type { VolumeSpec } from "#core/model/services/service-spec.ts";
@@ -13,7 +14,8 @@ import type { SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import type { ComposeReader } from "../values/reader.ts";
 import { type Configs, TOO_LARGE_TEXT } from "./configs.ts";
-import { nameVolume, type VolumeNamingContext } from "./volumes.ts";
+import { type DeviceVolume, findDevice } from "./device-volumes.ts";
+import { type DeclaredVolumes, nameVolume, type VolumeNamingContext } from "./volumes.ts";
 
 /** Matches targets such as `app.conf` or `init.sql`, which are unlikely to be folders. */
 const FILE_NAME = /[^.]\.[a-z][a-z0-9]{1,5}$/i;
@@ -53,7 +55,6 @@ export type DeployedPaths = {
 export type LocalSource = {
   readonly source: string;
   readonly isWritable: boolean;
-  readonly isDevice?: true;
   readonly needsSeveralNodes?: boolean;
   readonly hasPlacement?: boolean;
   /** Whether its service runs as this user, or asks for the right to change owners. */
@@ -91,9 +92,13 @@ export class LocalMounts {
   /** The mounts of all services, including those of inactive profiles, by normalized path. */
   readonly #sources: ReadonlyMap<string, readonly LocalSource[]>;
   readonly writableFolders: WritableFolder[] = [];
+  readonly devices: readonly DeviceVolume[];
 
-  constructor(input: LocalMountsInput, sources: readonly LocalSource[]) {
+  constructor(input: LocalMountsInput, sources: readonly LocalSource[], declared: DeclaredVolumes) {
     this.#input = input;
+    this.devices = [...declared].flatMap(([key, { spec, folder }]) =>
+      folder === undefined ? [] : { key, spec, folder: this.#normalizeFolder(folder) },
+    );
     this.#sources = Map.groupBy(sources, ({ source }) => this.#normalizeFolder(source));
   }
 
@@ -220,7 +225,7 @@ export class LocalMounts {
     const names = folder.split("/");
     const parents = names
       .map((_name, count) => names.slice(0, count).join("/").replace(/^\.$/, "./"))
-      .filter((path) => path !== "" && path !== folder && !this.#sources.get(path)?.some(({ isDevice }) => isDevice));
+      .filter((path) => path !== "" && path !== folder && this.#mayContain(path, folder));
     const outer =
       parents.findLast((path) => deployed.hasVolume(path) && (isWritable || this.#isWritable(path))) ??
       parents.find((path) => this.#isWritable(path));
@@ -237,6 +242,14 @@ export class LocalMounts {
     if (obstacle === undefined) return outer;
     reader.reportWarning(at, keyPath, `'${source}' does not share its files with '${outer}', because ${obstacle}`);
     return undefined;
+  }
+
+  /** A declared volume has a nested folder only if it protects its data, or may have that folder's data already. */
+  #mayContain(outer: string, folder: string): boolean {
+    const { deployed } = this.#input;
+    const device = findDevice(this.devices, outer);
+    if (device === undefined || hasBackupOrReplica(device)) return true;
+    return deployed?.hasVolume(outer) === true && !deployed.hasVolume(folder) && !this.#isDeployedAsCopy(folder);
   }
 
   #mountWritableFolder(mount: LocalFolder, contents: (() => FolderContents) | undefined): VolumeMount | undefined {
@@ -349,13 +362,15 @@ export class LocalMounts {
     // A missing or empty folder, as in a fresh checkout, is no edit.
     if (files.entries.some((entry) => entry.path !== FOLDER_ROOT) && deployed?.paths !== undefined)
       this.writableFolders.push({ ...files, path: folder, directory: isFile ? posix.dirname(path) : path });
-    const name = declaredVolume?.name ?? nameVolume(this.#input, folder, folder);
-    const volume = {
+    const device = findDevice(this.devices, folder);
+    const name = declaredVolume?.name ?? nameVolume(this.#input, folder, folder, device?.name);
+    const plain: VolumeSpec = {
       name,
       stack,
       driver: "local",
       driverOpts: {},
-      labels: declaredVolume?.labels ?? {},
+      labels: {},
+      ...(declaredVolume?.perReplica && { perReplica: true }),
       external: false,
       folder: {
         path: folder,
@@ -364,6 +379,7 @@ export class LocalMounts {
         ...(declaredVolume === undefined ? {} : { isDevice: true }),
       },
     };
+    const volume = withSettings(plain, device ?? plain);
     this.#volumes.set(folder, volume);
     return volume;
   }

@@ -89,14 +89,20 @@ export type VolumeNamingContext = {
 
 /**
  * Derives a volume name from a path: `./data/db` → `shop_data-db`. If that name is already taken, `id` is used to make
- * the name unique.
+ * the name unique. `ownName` is a used name that this volume may have.
  */
-export function nameVolume({ stack, hash, usedNames }: VolumeNamingContext, path: string, id: string): string {
+export function nameVolume(
+  { stack, hash, usedNames }: VolumeNamingContext,
+  path: string,
+  id: string,
+  ownName?: string,
+): string {
   const part = path
     .replaceAll(/[^a-zA-Z0-9_.-]+/g, "-")
     .replace(/^[^a-zA-Z0-9]+/, "")
     .slice(0, MAX_NAME_LENGTH);
   const preferredName = `${stack}_${part === "" ? "folder" : part}`;
+  if (preferredName === ownName) return ownName;
   const name = unusedVolumeName(preferredName, id, usedNames, (text) => hash(new TextEncoder().encode(text)));
   usedNames.add(name);
   return name;

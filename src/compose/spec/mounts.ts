@@ -84,7 +84,7 @@ export function localSources(root: MapNode, declared: DeclaredVolumes): readonly
       isLocalPath ? { ...source, needsSeveralNodes, hasPlacement, writtenSources, canOwn } : [],
     );
   });
-  return [...mounts, ...devices.map((source) => ({ source, isWritable: true, isDevice: true as const }))];
+  return [...mounts, ...devices.map((source) => ({ source, isWritable: true }))];
 }
 
 function sourceOf(item: ComposeNode): readonly (LocalSource & { readonly isLocalPath: boolean })[] {

@@ -74,6 +74,7 @@ export function checkStack(spec: StackSpec, otherServices: readonly ServiceSpec[
   errors.push(...validateNetworkNames(spec.networks), ...validateStackOwnership(spec));
   for (const volume of spec.volumes)
     if (!VOLUME_NAME.test(volume.name)) errors.push(validationError(`volumes.${volume.name}`, "is not a volume name"));
+  const stackServices = [...spec.services, ...otherServices.filter(({ stack }) => stack === spec.name)];
   errors.push(
     ...validateServiceReferences(spec.services, [...spec.services, ...otherServices]),
     ...validateMainServices(spec.services, [...spec.services, ...otherServices]),
@@ -82,7 +83,7 @@ export function checkStack(spec: StackSpec, otherServices: readonly ServiceSpec[
     ...findIngressConflicts(spec.services, otherServices, context.hasDnsHook === true),
     ...validateConfigs(spec, context.hashBytes),
     ...validatePerReplicaVolumes(spec),
-    ...spec.volumes.flatMap((volume) => validateBackup(volume, spec.services, context)),
+    ...spec.volumes.flatMap((volume) => validateBackup(volume, stackServices, context)),
     ...validateVolumeReplicas(spec),
     ...validateProgramVolumes(spec),
   );

@@ -17,6 +17,7 @@ import { storeSecret } from "../access/secret-values.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import type { Command, CommandContext } from "../base/command.ts";
 import { dependentsToRestart, validateDependencies } from "../checks/check-dependencies.ts";
+import { type CheckedStack, withUsableFolderSettings } from "../checks/check-folder-settings.ts";
 import { findDashboardConflicts } from "../checks/check-ingress.ts";
 import type { IncomingSecret } from "../checks/check-secrets.ts";
 import { checkStack } from "../checks/check-spec.ts";
@@ -90,8 +91,8 @@ function deployScope(
 ): Command<DeployResult> {
   const isWhole = scope === "whole";
   return (state, context) => {
-    const spec = resolveStack(state, desired, secrets, context);
-    const keptServices = isWhole ? [] : unlistedServices(state, spec);
+    const keptServices = isWhole ? [] : unlistedServices(state, desired);
+    const { spec, warnings: folderWarnings } = resolveStack(state, { desired, keptServices }, secrets, context);
     if (isWhole) checkStack(spec, specsOutsideStack(state, spec.name), context);
     else checkPartOfStack(spec, keptServices, specsOutsideStack(state, spec.name), context);
     checkRoutes(state, spec);
@@ -110,6 +111,7 @@ function deployScope(
     const outcome = deploy.changeSet.finish(undefined);
     const warnings = [
       ...(isWhole ? unlistedVolumeWarnings(state, spec) : missingDependencyWarnings(spec.services, allServices)),
+      ...folderWarnings,
       ...volumeReplicaWarnings(state, { ...spec, services: allServices }),
       ...serviceWarnings(state, spec.services),
       ...sharedVolumeWarnings(state, spec, allServices),
@@ -161,11 +163,12 @@ function isInDeployment(item: MissingItem, { services }: StackSpec, secrets: rea
  */
 export function prepareOneOff(desired: StackSpec, secrets: readonly IncomingSecret[]): Command<ServiceSpec> {
   return (state, context) => {
-    const spec = resolveStack(state, desired, secrets, context);
+    const keptServices = unlistedServices(state, desired);
+    const { spec } = resolveStack(state, { desired, keptServices }, secrets, context);
     const [service, ...others] = spec.services;
     if (service === undefined || others.length > 0)
       throw new DavitError("invalid_input", "cannot run a container: the specification needs exactly one service");
-    checkPartOfStack(spec, unlistedServices(state, spec), specsOutsideStack(state, spec.name), context);
+    checkPartOfStack(spec, keptServices, specsOutsideStack(state, spec.name), context);
     const deploy = beginDeployment(state, context, spec, [], new Set());
     for (const { value } of secrets)
       if (!state.secretValue.has(value.id))
@@ -231,12 +234,13 @@ function missingDependencyWarnings(services: readonly ServiceSpec[], deployed: r
  */
 function resolveStack(
   state: State,
-  desired: StackSpec,
+  { desired, keptServices }: { readonly desired: StackSpec; readonly keptServices: readonly ServiceSpec[] },
   secrets: readonly IncomingSecret[],
   context: CommandContext,
-): StackSpec {
+): CheckedStack {
   checkRequestedSize(state, desired, context.limitedPattern);
-  const spec = resolveFolderVolumes(state, desired, context.hash);
+  const resolved = resolveFolderVolumes(state, desired, context.hash);
+  const { spec, warnings } = withUsableFolderSettings(state, { desired, resolved, keptServices }, context);
   checkAnonymousVolumeNames(state, spec, context.hash);
   const services = spec.services.map((service) => {
     const kept = findKeptImage(state, service);
@@ -246,7 +250,7 @@ function resolveStack(
   context.authorizeStack?.({ ...spec, services }, secrets);
   checkStartable(state, `deploy ${spec.name}`, services);
   if (context.isDryRun !== true) checkStoredFolders(state, spec);
-  return { ...spec, services: resolveSecrets(state, { ...spec, services }, secrets) };
+  return { spec: { ...spec, services: resolveSecrets(state, { ...spec, services }, secrets) }, warnings };
 }
 
 /** Assigns ports and stores the configs. `allServices` are the stack's services after the deployment. */

@@ -9,6 +9,7 @@ import type { ServiceSpec, StackSpec, VolumeSpec } from "../../model/services/se
 import { unusedVolumeName } from "../../model/volumes/folder-volume.ts";
 import type { State } from "../../model/world.ts";
 import { withEditsInMounts } from "./volume-edits.ts";
+import { withSettings } from "./volume-settings.ts";
 
 /**
  * Assigns each folder its existing volume, or a new volume with an unused name. `isDevice` means that the Compose file
@@ -33,7 +34,7 @@ export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text:
     if (volume.folder === undefined) return volume;
     const { path, isDevice } = volume.folder;
     const legacyVolume = isDevice === true ? legacyDeviceVolume(state, volume) : undefined;
-    if (legacyVolume !== undefined) return legacyVolume;
+    if (legacyVolume !== undefined) return withSettings(legacyVolume, volume);
     const possibleNames = [unusedVolumeName(volume.name, path, new Set([volume.name]), hash), volume.name];
     const existing = byFolder.get(path) ?? possibleNames.flatMap((name) => reusable.get(name) ?? [])[0];
     const name = existing?.name ?? unusedVolumeName(volume.name, path, usedNames, hash);
@@ -97,7 +98,7 @@ function throwIfNameConflict(volume: Volume | undefined): void {
     "conflict",
     `cannot deploy ${stack ?? ""}: volume ${name} already has the data of the folder '${folder?.path ?? ""}'`,
     {
-      hint: "rename the volume that is declared under the top-level key 'volumes'",
+      hint: `to go on with that data, add this line to the declared volume: driver_opts: { type: none, o: bind, device: ${JSON.stringify(folder?.path)} }\nFor a new, empty volume, give the declared one another name`,
     },
   );
 }

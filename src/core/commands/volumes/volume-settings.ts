@@ -53,7 +53,7 @@ export function settingsOwnerOf(state: State, volume: Volume): string | undefine
 
 /**
  * Returns the volume as it should be after `stack` is deployed. For an external volume or a folder volume (one that
- * starts with the files of an uploaded folder), only the backup and replica settings change.
+ * starts with the files of an uploaded folder), only the backup and replica settings change, and a folder's labels.
  */
 export function desiredVolume(state: State, stack: string, existing: Volume, spec: VolumeSpec): Unindexed<"volume"> {
   const { id, index: _index, createdAtMs, configuredByStack, expiresAtMs, checksDriver, ...existingSpec } = existing;
@@ -79,7 +79,7 @@ export function desiredVolume(state: State, stack: string, existing: Volume, spe
     const withExistingSettings = withSettings(base, { ...existing, labels: base.labels });
     return configuredByStack === undefined ? withExistingSettings : { ...withExistingSettings, configuredByStack };
   }
-  const next = withSettings(base, { ...spec, labels: base.labels });
+  const next = withSettings(base, spec.external ? { ...spec, labels: base.labels } : spec);
   return isOwner || !hasBackupOrReplica(next) ? next : { ...next, configuredByStack: stack };
 }
 
