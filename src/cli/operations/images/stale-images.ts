@@ -12,7 +12,7 @@ import { createSourcesHasher } from "./sources-hash.ts";
 
 /**
  * Returns the names of the images from `davit run --build` that a deployment must not use. It may use one only if --build
- * would give the same result: all images of that build context are from today's sources.
+ * would give the same result: the image is from today's sources.
  */
 export function findOneOffImages(
   builds: readonly BuildSpec[],
@@ -21,9 +21,9 @@ export function findOneOffImages(
   const hashSources = createSourcesHasher();
   const buildOf = ({ image }: BuildSpec): ImageView["build"] =>
     currentImages.find(({ name, stack }) => stack !== undefined && name === normalizeImageName(image))?.build;
-  const hasStaleImage = ({ context }: BuildSpec): boolean =>
-    builds.some((spec) => spec.context === context && buildOf(spec)?.sourcesHash !== hashSources(spec));
-  const unusable = builds.filter((spec) => buildOf(spec)?.isOneOff === true && hasStaleImage(spec));
+  const unusable = builds.filter(
+    (spec) => buildOf(spec)?.isOneOff === true && buildOf(spec)?.sourcesHash !== hashSources(spec),
+  );
   return new Set(unusable.map(({ image }) => normalizeImageName(image)));
 }
 

@@ -92,11 +92,11 @@ test("a migration gets its new image again while an update waits for it", async 
   expect(await imageOf("shop_migrate")).toBe(needed);
 });
 
-test("a build for davit run does not make the next deployment mix two releases", async () => {
+test("a deployment ships the image of davit run, and names a worker from the same folder that stays behind", async () => {
   const { davit, imageOf, first, buildForRun } = await deployed(BOTH);
   await buildForRun();
-  expect((await davit("deploy -d")).lastLine).toContain("sources of web, worker differ");
-  expect(await imageOf()).toBe(first);
+  expect((await davit("deploy -d")).lastLine).toContain("sources of worker differ");
+  expect(await imageOf()).not.toBe(first);
 });
 
 test("a deployment takes the image of davit run only if --build would give the same result", async () => {
