@@ -1,7 +1,7 @@
 // Decides which images may go when disk space is short: on nodes, which can fetch them again, and on the coordinator,
 // where they are then lost. The images of what runs, and of what a rollback would choose, stay everywhere. Pure.
 
-import { findRolledBackVersion } from "../../facts/services/rolled-back-images.ts";
+import { findRolledBackVersion, imagesHeldByRejections } from "../../facts/services/rolled-back-images.ts";
 import { isGoodVersion, lastGoodVersion } from "../../facts/services/rollouts.ts";
 import { hasReleasedResources } from "../../facts/services/tasks.ts";
 import { rollbackTarget, versionsOf } from "../../facts/services/versions.ts";
@@ -59,9 +59,10 @@ export function imagesToKeep(state: State, hasLayers: (image: StoredImage) => bo
 export function spareImages(state: State, nowMs: number): readonly StoredImage[] {
   const essential = essentialVersions(state);
   const usesByReference = Map.groupBy(imageUses(state), ({ reference }) => reference);
+  const held = imagesHeldByRejections(state);
   const isSpare = (image: StoredImage): boolean => {
     const uses = usesByReference.get(image.reference) ?? [];
-    if (uses.some(({ version }) => essential.has(version))) return false;
+    if (held.has(image.reference) || uses.some(({ version }) => essential.has(version))) return false;
     return wasDeployedSincePush(image, uses) || nowMs - image.pushedAtMs >= retentionMsOf(image);
   };
   const rankOf = ({ reference }: StoredImage): number => Number(usesByReference.has(reference));

@@ -5,10 +5,11 @@ import { DavitError } from "../../base/errors.ts";
 import { optionalField } from "../../base/optional-field.ts";
 import { missingImages } from "../../facts/cluster/missing-items.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
+import { imagesAfterRemoval, imagesHeldByRejections } from "../../facts/services/rolled-back-images.ts";
 import { droppedImagesOf } from "../../facts/stacks/removed-needs.ts";
 import type { MissingImage, MissingItem } from "../../model/cluster/restore.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
-import type { Change, EventDraft, ServiceVersion } from "../../model/records.ts";
+import type { Change, EventDraft, Service, ServiceVersion } from "../../model/records.ts";
 import { isImageName } from "../../model/services/image-name.ts";
 import {
   type ImageContent,
@@ -25,7 +26,7 @@ import { type ServiceSpec, type StackSpec, withImage } from "../../model/service
 import { FOLDER_PLATFORM, sentFoldersOf, storedFoldersOf } from "../../model/volumes/stored-folder.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
-import { type Command, type CommandOutcome, eventOf } from "../base/command.ts";
+import { type Command, type CommandContext, type CommandOutcome, eventOf } from "../base/command.ts";
 import { type ValidationError, validationError, throwIfInvalid } from "../checks/validation-error.ts";
 import { withMissingItemsResolved } from "../cluster/restore.ts";
 
@@ -80,6 +81,7 @@ export function addImage(
       isTagged: true,
       pushedAtMs: nowMs,
       ...optionalField("build", build ?? earlierBuildOf(state.image.get(id))),
+      ...optionalField("rejections", build?.isOneOff && state.image.get(id)?.rejections),
       ...(isConfined === true && { isFromConfinedToken: true as const }),
     };
     changeSet.addChange(putImage(image));
@@ -132,13 +134,25 @@ export function removeImage(selector: ImageSelector): Command<readonly StoredIma
   };
 }
 
+/** Records what the removed services were rolled back from. A confined token may not change an image of all stacks. */
+export function recordRejections(
+  state: State,
+  removed: readonly Service[],
+  { isConfined }: CommandContext,
+): readonly Change[] {
+  return imagesAfterRemoval(state, removed)
+    .filter(({ stack }) => stack !== undefined || isConfined !== true)
+    .map(putImage);
+}
+
 /** Records when images become unused, and deletes those that have been unused for long enough. */
 export function pruneUnusedImages(state: State, nowMs: number): CommandOutcome<void> {
   const usersOf = imageUserFinder(state);
   const changeSet = new ChangeSet();
   const uses = imageUses(state);
+  const held = imagesHeldByRejections(state);
   for (const { unusedSinceMs, ...image } of state.image.values()) {
-    if (usersOf(image).length > 0) {
+    if (usersOf(image).length > 0 || held.has(image.reference)) {
       if (image.wasDeployed !== true && wasDeployedSincePush(image, uses))
         changeSet.addChange(putImage({ ...image, wasDeployed: true }));
       else if (unusedSinceMs !== undefined) changeSet.addChange(putImage(image));

@@ -31,7 +31,7 @@ import { definitePortConflict, checkReplicas, checkService } from "../checks/che
 import { checkStartable } from "../checks/check-startable.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
 import { describeDigestChange, nextImageDigest, nextTemplateHash } from "../images/image-digests.ts";
-import { withStoredImage } from "../images/images.ts";
+import { recordRejections, withStoredImage } from "../images/images.ts";
 import { releaseAddress } from "../network/service-address.ts";
 import { needsRestartForFiles } from "../volumes/volume-edits.ts";
 import { describeModeChange, describeSpecChange, joinDifferences } from "./describe-change.ts";
@@ -308,7 +308,7 @@ export function withoutLastChangeFields({
 
 /** Removes a service. The scheduler stops its tasks afterwards. */
 export function removeService(input: ServiceRef): Command<Service> {
-  return (state) => {
+  return (state, context) => {
     const service = findServiceForUpdate(state, "remove", input);
     const sidecars = (sidecarsByMainId(state).get(service.id) ?? []).map((sidecar) => sidecar.service.name).join(" ");
     if (sidecars !== "")
@@ -317,6 +317,7 @@ export function removeService(input: ServiceRef): Command<Service> {
       });
     const changeSet = new ChangeSet();
     changeSet.remove("service", service);
+    changeSet.addChanges(recordRejections(state, [service], context));
     releaseAddress(changeSet, service);
     changeSet.addEvent(standardEvent("service.removed", service, "its tasks stop"));
     return changeSet.finish(service);

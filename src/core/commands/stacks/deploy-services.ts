@@ -16,6 +16,7 @@ import type { State } from "../../model/world.ts";
 import { canResize } from "../../plan/rollout/resize.ts";
 import { type CommandContext, standardEvent } from "../base/command.ts";
 import { describeDigestChange, shouldResolveTag, nextImageDigest, nextTemplateHash } from "../images/image-digests.ts";
+import { recordRejections } from "../images/images.ts";
 import { releaseAddress, needsVirtualAddress } from "../network/service-address.ts";
 import {
   describeModeChange,
@@ -211,6 +212,7 @@ export function removeServicesExcept(deploy: DeployContext, namesToKeep: Readonl
   const removedServices = [...deploy.state.service.values()].filter(
     (service) => service.stack === deploy.stack && !namesToKeep.has(service.name),
   );
+  deploy.changeSet.addChanges(recordRejections(deploy.state, removedServices, deploy.context));
   for (const service of removedServices.sort(byName)) {
     deploy.changeSet.remove("service", service);
     releaseAddress(deploy.changeSet, service);

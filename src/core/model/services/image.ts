@@ -36,6 +36,9 @@ export type ImageContent = {
   readonly platform: string;
 };
 
+/** `keptImage` is the reference that the service ran instead, and gets again when it returns. */
+export type ImageRejection = { readonly service: string; readonly stack?: string; readonly keptImage: string };
+
 export type StoredImage = ImageContent & {
   /** The record's key, built from the stack and the reference. */
   readonly id: string;
@@ -51,6 +54,8 @@ export type StoredImage = ImageContent & {
   readonly pushedAtMs: number;
   /** Set once a deployment has used the image since its last push. */
   readonly wasDeployed?: true;
+  /** The services that were rolled back from this image and then removed. A new push ends this. */
+  readonly rejections?: readonly ImageRejection[];
   /** Set if davit has built the image. */
   readonly build?: ImageBuild;
   /** Set if a confined token has pushed the image. */
