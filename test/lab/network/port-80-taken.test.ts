@@ -78,7 +78,7 @@ test("nginx keeps its port through a stop of 12 s, and through reboots", async (
 });
 
 test("the remedy in the status hands the port to davit", async () => {
-  await lab.on("n1", "systemctl disable --now nginx");
+  await lab.on("n1", "systemctl stop nginx");
   expect(await untilStatusSays("kept free for nginx, which had it, so")).toContain(
     "davit node label n1 davit.ingress=on",
   );
@@ -93,4 +93,17 @@ test("a node that is taken out of the ingress gives the port back, and has no pr
   await untilPortAnswers("owner");
   await untilStatusSays("no problems");
   expect(await deploy()).toMatchObject({ exitCode: 6 });
+});
+
+test.each([
+  ["disabled", "systemctl disable --now nginx"],
+  ["removed", "systemctl stop nginx && rm /etc/systemd/system/nginx.service && systemctl daemon-reload"],
+])("without a label, davit takes the port once the unit of nginx is %s", async (_, command) => {
+  await laptop.must(["node", "label", "n1", "davit.ingress=off"]);
+  await lab.on("n1", "systemctl enable --now nginx");
+  await untilPortAnswers("owner");
+  await laptop.must(["node", "label", "n1", "davit.ingress-"]);
+  await untilStatusSays("port 80 is taken by nginx");
+  await lab.on("n1", command);
+  await untilPortAnswers("v1");
 });

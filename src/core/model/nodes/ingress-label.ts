@@ -6,7 +6,7 @@ export const INGRESS_LABEL = "davit.ingress";
 
 /**
  * With "off", the node runs no ingress. With "on", the ingress takes the ports whenever they are free. Without a choice
- * it does that too, unless it has once found another program there.
+ * it does that too, unless it has found another program there that may come back.
  */
 export type IngressChoice = "on" | "off";
 

@@ -85,6 +85,7 @@ export class FakeProxy implements ProxySocket {
       const said = this.refuses(this.files.texts.get(file) ?? "");
       return { exitCode: said === undefined ? 0 : 1, stdout: "", stderr: said ?? "" };
     }
+    if (verb === "show") return { exitCode: 0, stdout: this.otherUnits[argv.at(-1) ?? ""] ?? "", stderr: "" };
     if (verb === "enable" || verb === "disable") this.isEnabled = verb === "enable";
     if (verb === "is-enabled") return { exitCode: this.isEnabled ? 0 : 1, stdout: "", stderr: "" };
     if (verb === "enable" && this.startFails !== undefined) return { exitCode: 1, stdout: "", stderr: this.startFails };
@@ -94,6 +95,9 @@ export class FakeProxy implements ProxySocket {
     if (verb === "disable") this.workers.clear();
     return { exitCode: 0, stdout: "", stderr: "" };
   };
+
+  /** What `systemctl show` prints for the host's other units. */
+  readonly otherUnits: Record<string, string> = {};
 
   /** True if the unit is active, although no worker answers. */
   isHung = false;

@@ -26,6 +26,26 @@ test("a program keeps its port while it is stopped, also after a reboot, until t
 });
 
 test.each([
+  ["UnitFileState=disabled ActiveState=inactive Job= TriggeredBy=", true],
+  ["UnitFileState=masked ActiveState=failed", true],
+  ["LoadState=not-found UnitFileState= ActiveState=inactive", true],
+  ["UnitFileState=enabled ActiveState=inactive", false],
+  ["UnitFileState=disabled ActiveState=activating", false],
+  ["UnitFileState=disabled ActiveState=inactive Job=7", false],
+  ["UnitFileState=disabled ActiveState=inactive TriggeredBy=nginx.socket", false],
+  ["", false],
+])("if systemd shows %j for the program that had the port, the ingress takes it: %s", async (properties, takes) => {
+  const host = new IngressHost();
+  host.owners["80/tcp"] = "nginx (pid 7)";
+  await host.newController().apply(site());
+  host.owners = {};
+  await host.newController().apply(site());
+  host.proxy.otherUnits["nginx.service"] = properties.replaceAll(" ", "\n");
+  await host.newController().apply(site());
+  expect(host.proxy.workers.size).toBe(Number(takes));
+});
+
+test.each([
   ["davit's own proxy", "0::/system.slice/davit-ingress.service", []],
   ["a process that has just ended", undefined, []],
   ["a task in the host's network", CONTAINER, [IN_HOST_NETWORK]],

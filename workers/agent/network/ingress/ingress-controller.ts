@@ -46,6 +46,7 @@ import {
   type SyncResult,
   type SyncTarget,
 } from "./running-proxy.ts";
+import { readClaim, storeClaim } from "./stored-claim.ts";
 import { TrafficCounters } from "./traffic-counters.ts";
 
 /**
@@ -70,7 +71,6 @@ const RELOAD_FAILED = "the ingress proxy did not reload in time: the previous se
 const SAMPLE_INTERVAL_MS = 10_000;
 const BACKEND_POOL_FILE = "layout.json";
 const CERTIFICATES_DIRECTORY = "certificates";
-const PORT_CLAIM_FILE = "ingress-port-claim";
 
 export type IngressContext = {
   readonly paths: IngressPaths;
@@ -486,9 +486,9 @@ export class IngressController implements NetworkController {
       return this.#addProblem(`HTTP routes are not updated on this node: ${this.#startError}`);
     }
     const { stateFiles, unit } = this.#context;
-    const { obstacle, claim } = decidePorts(conflicts, await stateFiles.read(PORT_CLAIM_FILE), view);
+    const { obstacle, claim } = decidePorts(conflicts, await readClaim(stateFiles, unit), view);
     this.#startError = obstacle;
-    await (claim === undefined ? stateFiles.remove(PORT_CLAIM_FILE) : stateFiles.write(PORT_CLAIM_FILE, claim));
+    await storeClaim(stateFiles, claim);
     if (claim !== undefined) await unit.disable();
     if (obstacle !== undefined) return this.#addProblem(`HTTP routes are not served on this node: ${obstacle}`);
     try {

@@ -100,6 +100,11 @@ export class ProxyUnit {
     return (await this.#run(["systemctl", "is-active", "--quiet", INGRESS_UNIT])).exitCode === 0;
   }
 
+  /** Returns the properties of another program's unit, or nothing if systemd does not answer. */
+  async showOther(unit: string): Promise<string> {
+    return (await this.#run(["systemctl", "show", "--", unit])).stdout;
+  }
+
   /** Reloads the configuration. The old worker keeps serving its open connections. */
   async reload(): Promise<void> {
     await this.#writeUnitFile();
