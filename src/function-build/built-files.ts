@@ -105,9 +105,9 @@ function isRequested(
   source: string,
   target: string,
   { assets }: CollectedFiles,
-  { paths, omitsIgnored }: FileRequest,
+  { paths, omitsIgnored = "none" }: FileRequest,
 ): boolean {
-  const foldersCount = omitsIgnored === true && (assets === undefined || !folderContains(assets, target));
+  const foldersCount = omitsIgnored !== "none" && (assets === undefined || !folderContains(assets, target));
   return paths
     .map((path) => realpathSync(path))
     .some(

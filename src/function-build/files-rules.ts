@@ -48,6 +48,14 @@ export function findPathReferences(source: string): readonly string[] {
   return [...new Set([...paths, ...views, ...(SERVES_OWN_FOLDER.test(source) ? ["."] : [])])];
 }
 
+/** Matches a call that serves a folder, such as `express.static(…)`, with the rest of its line. */
+const SERVING_CALL = /(?:static(?:Plugin|Assets|Files)?|serveDir|sirv)\(.*|register\(.*static.*/gi;
+
+/** Returns the strings of each call that serves a folder. One of them may be the folder's path. */
+export function findServingCalls(source: string): readonly (readonly string[])[] {
+  return [...source.matchAll(SERVING_CALL)].map(([call]) => findPathReferences(call));
+}
+
 const PATH_EXPRESSIONS = [
   "__dirname",
   "__filename",

@@ -16,7 +16,7 @@ import {
   MAX_STORED_FOLDER_ENTRIES,
 } from "#core/model/volumes/stored-folder.ts";
 import { tryRead } from "#disk/read-file.ts";
-import { findPathReferences, folderContains, isPrivateName, usesOwnPath } from "./files-rules.ts";
+import { findPathReferences, findServingCalls, folderContains, isPrivateName, usesOwnPath } from "./files-rules.ts";
 import { listPackageFiles, type PackageFile } from "./packages.ts";
 import { hasProjectFile } from "./project.ts";
 import { findServerCode, isApiScript } from "./server-code.ts";
@@ -82,6 +82,8 @@ function addReferencedFiles(collector: Collector, project: Project): void {
   for (const source of ownSourcesOf({ root, sources: [...sources, ...(project.unbundled?.sources ?? [])] })) {
     const text = readFileSync(source, "utf8");
     const references = findPathReferences(text);
+    for (const strings of findServingCalls(text))
+      collector.noteServed(strings.flatMap((path) => [resolve(dirname(source), path), resolve(root, path)]));
     if (usesOwnPath(text)) collector.keepFolder(dirname(source));
     for (const reference of references)
       for (const path of new Set([resolve(dirname(source), reference), resolve(root, reference)])) {
@@ -99,6 +101,7 @@ class Collector {
   readonly #entries = new Map<string, LocalEntry>();
   readonly #names = new Set<string>();
   readonly #needed = new Set<string>();
+  readonly #served: string[] = [];
   readonly #warnings = new Set<string>();
   /** Folders that must exist if any file is uploaded, so that a path such as `${__dirname}/../public` resolves. */
   readonly #keptFolders = new Set<string>();
@@ -188,6 +191,12 @@ class Collector {
     this.#warnings.add(`server code is left out of the static files: ${names}`);
   }
 
+  /** The code serves one of these paths. If none is a folder, it may serve any part of the project. */
+  noteServed(paths: readonly string[]): void {
+    const folders = paths.filter((path) => statOf(path)?.isDirectory());
+    this.#served.push(...(folders.length === 0 ? [this.#root] : folders));
+  }
+
   keepFolder(path: string): void {
     if (path !== this.#root) this.#keptFolders.add(this.#targetOf(path));
   }
@@ -199,6 +208,7 @@ class Collector {
       entries: [...this.#entries.values()],
       names: names.sort(),
       needed: [...this.#needed],
+      served: this.#served,
       ...(assets === undefined ? {} : { assets }),
       warnings: [...this.#warnings],
       problems: [],

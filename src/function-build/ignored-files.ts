@@ -1,5 +1,6 @@
-// Takes the files that Git ignores out of a function: dumps, notes and passwords, which a site would publish. Builds are
-// ignored too, so an ignored file or folder stays if it is a build, or holds something that the function is known to need.
+// Keeps a function from publishing the files that Git ignores, such as dumps, notes and passwords. Builds are ignored too,
+// so an ignored file or folder stays if it is a build, or holds something that the function is known to need. Outside
+// the folders that visitors can read, it stays anyway: it may be generated, and opened by a computed name.
 
 import { realpathSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
@@ -22,22 +23,28 @@ type IgnoredFile = { readonly entry: LocalEntry; readonly source: string; readon
 export function withoutIgnored(root: string, files: CollectedFiles, request: FileRequest): CollectedFiles {
   const ignored = findIgnored(root, files, request);
   if (ignored.length === 0) return files;
-  const names = formatPathList([...new Set(ignored.map(({ part }) => relative(root, part)))]);
-  const withWarning = (text: string): CollectedFiles => ({
-    ...files,
-    warnings: [...new Set([...files.warnings, text])],
-  });
-  if (request.omitsIgnored !== true)
-    return withWarning(
-      `files that Git ignores are sent${files.assets === undefined ? "" : ", and may be public"}: ${names}. Move them out of the project, or name them with --files. Only new functions leave them out`,
+  const { omitsIgnored = "none" } = request;
+  const { omitted = [], sent = [] } = Object.groupBy(ignored, (file) =>
+    omitsIgnored === "unused" || (omitsIgnored === "public" && mayLeak(root, files, file)) ? "omitted" : "sent",
+  );
+  const namesOf = (list: readonly IgnoredFile[]): string =>
+    formatPathList([...new Set(list.map(({ part }) => relative(root, part)))]);
+  const warnings = new Set(files.warnings);
+  if (sent.length > 0)
+    warnings.add(
+      `files that Git ignores are sent${sent.some((file) => mayLeak(root, files, file)) ? ", and may be public" : ""}: ${namesOf(sent)}. Move them out of the project, or name them with --files`,
     );
-  const omitted = new Set(ignored.map(({ entry }) => entry));
-  return {
-    ...withWarning(
-      `files that Git ignores are not sent: ${names}. To send one, name it with --files (in a Compose file, files)`,
-    ),
-    entries: files.entries.filter((entry) => !omitted.has(entry)),
-  };
+  if (omitted.length > 0)
+    warnings.add(
+      `files that Git ignores are not sent: ${namesOf(omitted)}. To send one, name it with --files (in a Compose file, files)`,
+    );
+  const omittedEntries = new Set(omitted.map(({ entry }) => entry));
+  return { ...files, warnings: [...warnings], entries: files.entries.filter((entry) => !omittedEntries.has(entry)) };
+}
+
+function mayLeak(root: string, { assets, served = [] }: CollectedFiles, { entry, source }: IgnoredFile): boolean {
+  if (ENV_FILE_COPY.test(source) || (assets !== undefined && folderContains(assets, entry.path))) return true;
+  return [join(root, "public"), ...served].some((folder) => folderContains(folder, source));
 }
 
 function findIgnored(

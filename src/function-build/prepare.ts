@@ -205,7 +205,9 @@ function collect({ root, server, own, written }: ServerProject, request: FileReq
     if (exposed !== undefined)
       throw new Error(`every visitor could read ${exposed.path}. Name another folder with --assets`);
     const starts = [server.entry, server.framework?.file ?? []].flat().map((path) => join(root, path));
-    return { ...files, needed: [...(named.needed ?? []), ...starts, ...own.modules, ...own.files] };
+    // A package that runs without the project's code, such as `serve`, may publish the whole folder.
+    const served = server.framework === undefined && own.modules.length === 0 && { served: [root] };
+    return { ...files, ...served, needed: [...(named.needed ?? []), ...starts, ...own.modules, ...own.files] };
   } catch (error) {
     return { ...named, problems: [reasonOf(error)] };
   }

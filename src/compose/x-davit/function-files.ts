@@ -3,7 +3,14 @@
 // are static files that are served without calling the function. Pure except for reading files.
 
 import { posix } from "node:path";
-import { FILE_VARIABLES, FILES_FOLDER, PACKAGES_FOLDER, WHOLE_FOLDER } from "#core/model/functions/function-files.ts";
+import {
+  FILE_VARIABLES,
+  type Omission,
+  OMISSION_VALUES,
+  FILES_FOLDER,
+  PACKAGES_FOLDER,
+  WHOLE_FOLDER,
+} from "#core/model/functions/function-files.ts";
 import type { Mount } from "#core/model/services/mounts.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import {
@@ -49,8 +56,8 @@ export type FileRequest = {
   readonly hasData: boolean;
   /** The stack's Compose files, and those from which it takes variables and secrets. */
   readonly secretFiles?: readonly string[];
-  /** Whether files that Git ignores are left out. Otherwise they cause only a warning. */
-  readonly omitsIgnored?: boolean;
+  /** Which files that Git ignores are left out; by default none. The others cause a warning. */
+  readonly omitsIgnored?: Omission;
 };
 
 export type CollectedFiles = {
@@ -59,6 +66,8 @@ export type CollectedFiles = {
   readonly names: readonly string[];
   /** The absolute paths that the function is known to use. */
   readonly needed?: readonly string[];
+  /** The absolute folders that the function's own code may serve to visitors. */
+  readonly served?: readonly string[];
   /** The path of the assets among the entries. */
   readonly assets?: string;
   /**
@@ -86,7 +95,7 @@ export type FunctionProject = {
   readonly assets: AssetDefaults | undefined;
   /** True if davit 0.2.0, which uploaded no files, could also deploy this function. */
   readonly isEarlierForm: boolean;
-  readonly omitsIgnored?: boolean;
+  readonly omitsIgnored?: Omission;
   /** Returns the warnings about settings with which the project's packages do not work. */
   readonly warningsFor?: (spec: ServiceSpec) => readonly string[];
   /** The default memory limit, if the project's framework needs more than the usual one. */
@@ -109,7 +118,7 @@ export function withFiles(
   const map = node.kind === "map" ? node : undefined;
   const { fallback, ...request } = readRequest(context, map, path, project.assets);
   const secretFiles = [...context.secretFiles, ...secretFilesOf(context, context.merged)];
-  const { omitsIgnored = false } = project;
+  const { omitsIgnored = "none" } = project;
   const collected = project.collect({ ...request, secretFiles, omitsIgnored });
   const { entries, names, assets, packages, problems, warnings } = collected;
   // Without these keys, an old release may have deployed the function. Uploading files would replace its tasks.
@@ -139,7 +148,7 @@ export function withFiles(
     ...project.asIs?.variables,
     ...container.env,
     [FILE_VARIABLES.files]: FILES_FOLDER,
-    ...(omitsIgnored && { [FILE_VARIABLES.omitsIgnored]: "1" }),
+    ...(omitsIgnored !== "none" && { [FILE_VARIABLES.omitsIgnored]: OMISSION_VALUES[omitsIgnored] }),
     ...(project.asIs !== undefined && isLarge(entries) && { [FILE_VARIABLES.isLarge]: "1" }),
     ...(assets === undefined ? {} : { [FILE_VARIABLES.assets]: assets }),
     ...(fallback === undefined ? {} : { [FILE_VARIABLES.fallback]: fallback }),
@@ -209,7 +218,11 @@ function mountsOf(
   return mounts;
 }
 
-function secretFilesOf({ directory, environment }: ServiceContext, merged: MapNode): readonly string[] {
+/** Returns the absolute paths of the services' env files, and of the files of secrets. */
+export function secretFilesOf(
+  { directory, environment }: Pick<ServiceContext, "directory" | "environment">,
+  merged: MapNode,
+): readonly string[] {
   const valuesOf = (section: string, key: string): readonly (ComposeNode | undefined)[] => {
     const map = get(merged, section);
     return map?.kind === "map" ? [...map.entries.keys()].map((name) => nodeAt(get(map, name), key)) : [];

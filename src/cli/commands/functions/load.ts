@@ -6,6 +6,7 @@ import { dirname, join, relative } from "node:path";
 import { hashBytes, readDiskFile } from "#compose-disk/read-file.ts";
 import { locationKey } from "#compose/tree/node.ts";
 import { DavitError } from "#core/base/errors.ts";
+import type { Omission } from "#core/model/functions/function-files.ts";
 import { functionStackName } from "#core/model/functions/function.ts";
 import type { BundleResult } from "#function-build/bundle.ts";
 import { isFolder, projectFolderOf, SOURCE_FILE_PATTERN } from "#function-build/project.ts";
@@ -24,8 +25,8 @@ export type FunctionSource = {
   readonly flags: FunctionFlags;
   /** The absolute paths of the files from which earlier deployments took variables. */
   readonly secretFiles?: readonly string[];
-  /** Set if the deployed version has the files that Git ignores. */
-  readonly sendsIgnored?: boolean;
+  /** The deployed version's rule for the files that Git ignores. */
+  readonly omitsIgnored?: Omission;
 };
 
 /**
@@ -34,7 +35,7 @@ export type FunctionSource = {
  */
 export async function loadFunction(
   context: CliContext,
-  { name, path, flags, secretFiles = [], sendsIgnored = false }: FunctionSource,
+  { name, path, flags, secretFiles = [], omitsIgnored = "public" }: FunctionSource,
   bundles = new Map<string, BundleResult>(),
 ): Promise<Pick<ComposeResult, "stack" | "merged" | "folders">> {
   const input = {
@@ -54,7 +55,7 @@ export async function loadFunction(
     folders = [],
     problems,
     warnings,
-  } = await loadWithBundles(context, input, bundles, undefined, !sendsIgnored);
+  } = await loadWithBundles(context, input, bundles, undefined, omitsIgnored);
   for (const { at, where = name, message } of warnings.map(toErrorDetail))
     printInfo(context, `warning: ${at === undefined ? where : locationKey(at)}: ${message}`);
   const [bundle] = bundles.values();

@@ -16,7 +16,7 @@ import type { MapNode, Problem } from "#compose/tree/node.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { LocalProject } from "#core/facts/stacks/stack-projects.ts";
 import { supports } from "#core/model/features.ts";
-import { START_AUTO } from "#core/model/functions/function-files.ts";
+import { type Omission, START_AUTO } from "#core/model/functions/function-files.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { isStackName, STACK_NAME_RULE } from "#core/model/services/stack-name.ts";
 import type { PackedFolder } from "#core/model/volumes/stored-folder.ts";
@@ -295,7 +295,7 @@ export async function loadWithBundles(
   input: LoadInput,
   bundles: Map<string, BundleResult>,
   findForms?: () => Promise<DeployedForms | undefined>,
-  omitsIgnored = false,
+  omitsIgnored: Omission = "none",
 ): Promise<LoadResult> {
   const { loadStack } = await import("#compose/load.ts");
   const functions = new Map<string, readonly [path: string, start: string | undefined, hasData: boolean]>();
@@ -313,7 +313,7 @@ export async function loadWithBundles(
       if (!bundles.has(id)) bundles.set(id, await prepareFunction(path, cwd, start, hasData));
       const bundle = bundles.get(id);
       const rule = {
-        omitsIgnored: forms === undefined ? omitsIgnored : forms.get(key)?.sendsIgnored !== true,
+        omitsIgnored: forms === undefined ? omitsIgnored : (forms.get(key)?.omitsIgnored ?? "public"),
         ...(forms?.get(key)?.keepsMemory === true && { memoryBytes: undefined }),
       };
       byService.set(key, bundle?.project ? { ...bundle, project: { ...bundle.project, ...rule } } : bundle);

@@ -4,7 +4,7 @@
 import type { DavitClient } from "#client/types.ts";
 import type { LoadResult } from "#compose/load.ts";
 import { FUNCTION_MEMORY_BYTES } from "#compose/x-davit/function-defaults.ts";
-import { FILE_VARIABLES, functionHas } from "#core/model/functions/function-files.ts";
+import { FILE_VARIABLES, functionHas, type Omission, OMISSION_VALUES } from "#core/model/functions/function-files.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 
@@ -13,15 +13,18 @@ export type DeployedForms = ReadonlyMap<
   string,
   {
     readonly isBundle: boolean;
-    readonly sendsIgnored: boolean;
+    readonly omitsIgnored: Omission;
     /** Whether it has the usual default limit. It keeps that, although its framework has a higher default today. */
     readonly keepsMemory: boolean;
   }
 >;
 
-/** Whether an earlier release has deployed the function with the files that Git ignores. It may need them. */
-export function sendsIgnoredFiles(container: ContainerSpec | undefined): boolean {
-  return container !== undefined && functionHas(container, "files") && !(FILE_VARIABLES.omitsIgnored in container.env);
+/** `container` is that of the deployed function, if there is one. */
+export function omissionOf(container: ContainerSpec | undefined): Omission {
+  if (container === undefined || !functionHas(container, "files")) return "public";
+  const value = container.env[FILE_VARIABLES.omitsIgnored];
+  if (value === undefined) return "none";
+  return value === OMISSION_VALUES.unused ? "unused" : "public";
 }
 
 export async function findDeployedForms(client: DavitClient, stack: string): Promise<DeployedForms> {
@@ -32,7 +35,7 @@ export async function findDeployedForms(client: DavitClient, stack: string): Pro
       name.slice(stack.length + 1),
       {
         isBundle: !(FILE_VARIABLES.start in container.env),
-        sendsIgnored: sendsIgnoredFiles(container),
+        omitsIgnored: omissionOf(container),
         keepsMemory: resources.limits.memoryBytes === FUNCTION_MEMORY_BYTES,
       },
     ] as const;

@@ -304,7 +304,12 @@ test("any script in a site's api/ causes a warning, until --files names it", asy
 
 async function sentFiles(root: string, ...listed: readonly string[]): Promise<string> {
   const { project: prepared } = await prepareFunction(root, root, "auto");
-  const request = { findsFiles: true, hasData: false, omitsIgnored: true, assets: prepared?.assets?.folder };
+  const request = {
+    findsFiles: true,
+    hasData: false,
+    omitsIgnored: "public",
+    assets: prepared?.assets?.folder,
+  } as const;
   const { entries = [] } = prepared?.collect({ ...request, paths: listed.map((path) => join(root, path)) }) ?? {};
   return entries
     .flatMap(({ kind, path }) => (kind === "file" ? path : []))
@@ -338,11 +343,11 @@ test.each(["public", "/public/", "public/*", "public/**"])(
   },
 );
 
-test("a server gets its ignored build and what its code names, and a key store only if it is listed", async () => {
+test("a file server gets its ignored build and what its code names, and a key store only if it is listed", async () => {
   const root = project({
     ".gitignore": "lib\ndist\ngenerated\n*.sql\nconfig.json\n*.p12",
     "package.json": '{ "scripts": { "start": "node lib/a.js" } }',
-    "lib/a.js": `import "../generated/a.js"; Bun.file("config.json"); ${HELLO}`,
+    "lib/a.js": `import "../generated/a.js"; Bun.file("config.json"); serveStatic(folder); ${HELLO}`,
     ...emptyFiles("lib/b.txt client/dist/a.js generated/a.js generated/engine config.json dump.sql tls/trust.p12"),
   });
   const files = "client/dist/a.js config.json generated/a.js generated/engine lib/a.js lib/b.txt package.json";
@@ -365,4 +370,29 @@ test("a new site never publishes an ignored dump, and one of an earlier release 
   await client("PUT /v1/stacks/{name}", { name: "fn-a", body });
   expect(await run("deploy", "-d")).toMatch(/may be public: dump.sql.*nothing to change/s);
   expect(await deploy(".")).toContain("may be public: dump.sql");
+});
+
+const GENERATING_SERVER: Files = {
+  ".gitignore": "*.gen.json\n*.sql",
+  "compose.yaml": "name: fn-a\nservices: { a: { x-davit: { function: . } } }",
+  "package.json": '{ "scripts": { "start": "node a.js" } }',
+  "a.js": HELLO,
+  ...emptyFiles("locales/de.gen.json public/dump.sql www/dump.sql prod.env.bak"),
+};
+
+test.each([
+  ["", "prod.env.bak public/dump.sql"],
+  ['app.use(express.static(join(__dirname, "www")));', "prod.env.bak public/dump.sql www/dump.sql"],
+  ["app.use(express.static(__dirname));", "locales/de.gen.json prod.env.bak public/dump.sql www/dump.sql"],
+])("a new server with the code %j lacks only these ignored files: %s", async (code, omitted) => {
+  const { run, deploy } = await cluster({ ...GENERATING_SERVER, "a.js": `${code}\n${HELLO}` });
+  for (const said of [await deploy("."), await deploy("."), await run("deploy", "-d"), await run("deploy", "-d")])
+    expect(/Git ignores are not sent: (.*?)\. /.exec(said)?.[1]?.split(", ").sort().join(" ")).toBe(omitted);
+});
+
+test("a server that davit 0.5.0 has created keeps its rule for ignored files", async () => {
+  const { run, deploy } = await cluster(GENERATING_SERVER);
+  await deploy(".");
+  await run("service", "update", "-d", "fn-a_a", "--env-add", "DAVIT_FUNCTION_OMITS_IGNORED=1");
+  for (const said of [await deploy("."), await run("deploy", "-d")]) expect(said).toMatch(/not sent: .*de.gen.json/);
 });
