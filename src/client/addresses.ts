@@ -3,6 +3,7 @@
 import type { HealthView } from "#contract/cluster/system.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { RateLimitError } from "#ports/rate-limit.ts";
+import { SlowSshError } from "./dial.ts";
 import { NoAnswerError } from "./response-errors.ts";
 import type { Transport } from "./transport.ts";
 
@@ -128,7 +129,9 @@ function limitAmong(errors: readonly unknown[]): RateLimitError | undefined {
 function noAnswerError(errors: readonly unknown[]): DavitError {
   const loginError = errors
     .filter((error) => error instanceof DavitError)
-    .find(({ code, kind }) => code === "ssh_failed" && kind !== "host_unreachable");
+    .find(
+      (error) => error instanceof SlowSshError || (error.code === "ssh_failed" && error.kind !== "host_unreachable"),
+    );
   const keyDetails = loginError?.details.filter(({ where }) => where !== "known_hosts") ?? [];
   return new DavitError("unavailable", "no coordinator answers at any of the addresses", {
     details: [...errors.map((error) => ({ message: reasonOf(error) })), ...keyDetails],

@@ -7,6 +7,7 @@ import type { Duplex } from "node:stream";
 import { PERSON_HEADER } from "#contract/base/constants.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { MAX_BODY_BYTES } from "#core/protocol/limits.ts";
+import { type DialOptions, type DialTarget, dialWithin } from "./dial.ts";
 import { errorFromResponse, NoAnswerError } from "./response-errors.ts";
 
 /**
@@ -21,15 +22,7 @@ export type ClientTarget =
       readonly startHint?: string;
     }
   | { readonly kind: "url"; readonly url: string; readonly token: string }
-  | {
-      readonly kind: "dial";
-      readonly dial: () => Promise<Duplex>;
-      /** Whether `dial` has recently waited for a person, such as for a passphrase. It then gets more time. */
-      readonly hasWaitedWithin?: (periodMs: number) => boolean;
-      /** The coordinator's address, for error messages. */
-      readonly displayAddress: string;
-      readonly token?: string;
-    };
+  | DialTarget;
 
 export type ClientOptions = {
   /**
@@ -41,7 +34,7 @@ export type ClientOptions = {
   readonly userAgent?: string;
   /** Who uses the client, such as "ann@laptop". It is not sent with a token, which has its own name. */
   readonly person?: string | undefined;
-  /** Called with a message for the user when a request waits for a primary (the active coordinator), or for a node. */
+  /** Called with a message for the user when a request waits for a login, a primary coordinator or a node. */
   readonly onWait?: ((message: string) => void) | undefined;
   /** How long a request waits for a node before `onWait` is called (default: 5 s). */
   readonly nodeNoticeAfterMs?: number;
@@ -86,10 +79,17 @@ export type Transport = {
 
 export function createTransport(target: ClientTarget, options: ClientOptions): Transport {
   const timeoutMs = options.headersTimeoutMs ?? DEFAULT_HEADERS_TIMEOUT_MS;
+  let hasNamedLogin = false;
   const send = async (call: ApiRequest): Promise<RawResponse> => {
     checkPathSegments(call.path);
     const payload = payloadOf(call);
-    const dialledStream = target.kind === "dial" ? await dial(target, timeoutMs) : undefined;
+    const onSlowLogin = (): void => {
+      // A request is aborted when another address has answered, and then nobody waits for this one.
+      if (hasNamedLogin || call.signal?.aborted === true) return;
+      hasNamedLogin = true;
+      options.onWait?.(`waiting for the SSH login at ${addressOf(target)} …`);
+    };
+    const dialledStream = target.kind === "dial" ? await dial(target, { timeoutMs, onSlowLogin }) : undefined;
     const request = { target, options, call, payload, dialledStream };
     if (call.waitsForNode === true) return await sendNodeRequest(request);
     return await sendRequest({ ...request, timeoutMs: call.timeoutMs ?? timeoutMs });
@@ -273,27 +273,12 @@ function openRequest(target: ClientTarget, options: RequestOptions, dialledStrea
   }
 }
 
-async function dial(target: ClientTarget & { readonly kind: "dial" }, timeoutMs: number): Promise<Duplex> {
-  let timer: ReturnType<typeof setTimeout> | undefined;
-  let hasTimedOut = false;
-  const timeout = new Promise<never>((_resolve, reject) => {
-    timer = setTimeout(() => {
-      if (target.hasWaitedWithin?.(timeoutMs / 2) === true) return void timer?.refresh();
-      hasTimedOut = true;
-      reject(unreachableError(target, `no connection within ${timeoutMs / 1_000} s`, "timeout"));
-    }, timeoutMs);
+async function dial(target: DialTarget, options: DialOptions): Promise<Duplex> {
+  const stream = await dialWithin(target, options).catch((error: unknown) => {
+    throw error instanceof DavitError ? error : unreachableError(target, reasonOf(error), "unavailable");
   });
-  const dialledStream = target.dial();
-  // close a stream that opens after the timeout
-  dialledStream.then((stream) => (hasTimedOut ? stream.destroy() : undefined)).catch(() => undefined);
-  try {
-    return await Promise.race([dialledStream, timeout]);
-  } catch (error) {
-    if (error instanceof DavitError) throw error;
-    throw unreachableError(target, reasonOf(error), "unavailable");
-  } finally {
-    clearTimeout(timer);
-  }
+  if (stream !== undefined) return stream;
+  throw unreachableError(target, `no connection within ${options.timeoutMs / 1_000} s`, "timeout");
 }
 
 function headersOf(

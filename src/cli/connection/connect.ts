@@ -5,6 +5,7 @@ import { accessSync, constants, existsSync } from "node:fs";
 import { homedir, hostname } from "node:os";
 import { dirname, join } from "node:path";
 import type { Duplex } from "node:stream";
+import type { DialTarget, LoginState } from "#client/dial.ts";
 import type { ClientTarget } from "#client/transport.ts";
 import type { DavitClient } from "#client/types.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
@@ -119,14 +120,11 @@ async function targetOf(
   }
 }
 
-async function sshTarget(
-  target: string,
-  env: Environment,
-  connect: () => Promise<SshLink>,
-): Promise<Extract<ClientTarget, { kind: "dial" }>> {
+async function sshTarget(target: string, env: Environment, connect: () => Promise<SshLink>): Promise<DialTarget> {
   const { keyring } = (await import("#ssh/shell/user-logins.ts")).userLoginsOf(env);
-  const hasWaitedWithin = (periodMs: number): boolean => keyring.hasWaitedWithin(periodMs);
-  return { kind: "dial", dial: sshDialer(target, connect), hasWaitedWithin, displayAddress: `ssh://${target}` };
+  const { dial, isLoggedIn } = sshDialer(target, connect);
+  const loginState = (): LoginState => (isLoggedIn() ? "done" : keyring.isWaiting ? "asking" : "running");
+  return { kind: "dial", dial, loginState, displayAddress: `ssh://${target}` };
 }
 
 /** Beside an installed coordinator, no hint may name `davit up`, which would start a new, empty cluster. */
@@ -182,7 +180,10 @@ export async function openSocket(
 }
 
 /** Uses one SSH connection for all requests of the command. If it breaks, the next request opens a new one. */
-function sshDialer(target: string, connect: () => Promise<SshLink>): () => Promise<Duplex> {
+function sshDialer(
+  target: string,
+  connect: () => Promise<SshLink>,
+): Pick<SshLink, "dial"> & { readonly isLoggedIn: () => boolean } {
   const open = async (): Promise<() => Promise<Duplex>> => {
     const link = await connect().catch((error: unknown) => Promise.reject(withSshHint(error, target)));
     void link.closed.then(() => (connection = undefined));
@@ -190,17 +191,21 @@ function sshDialer(target: string, connect: () => Promise<SshLink>): () => Promi
     return () => link.dial().catch((cause: unknown) => Promise.reject(new Error(reasonOf(cause), { cause })));
   };
   let connection: Promise<() => Promise<Duplex>> | undefined;
-  return async () => {
-    connection ??= open();
+  /** The last connection that has opened a stream. Before that, sshd may still be setting up the user's session. */
+  let proven: typeof connection;
+  const dial = async (): Promise<Duplex> => {
+    const used = (connection ??= open());
     try {
-      return await (
-        await connection
-      )();
+      const openStream = await used;
+      const stream = await openStream();
+      proven = used;
+      return stream;
     } catch (error) {
       connection = undefined;
       throw error;
     }
   };
+  return { dial, isLoggedIn: () => connection === proven };
 }
 
 /**

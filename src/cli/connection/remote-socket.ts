@@ -7,7 +7,7 @@ import { INSTALLED_SOCKET } from "#ssh/base/paths.ts";
 import { rootArgv } from "#ssh/base/quote.ts";
 import { scriptArgv } from "#ssh/base/script.ts";
 import { formatTarget } from "#ssh/base/target.ts";
-import type { Connection } from "#ssh/connection/connection.ts";
+import { type Connection, withoutKeepAlives } from "#ssh/connection/connection.ts";
 import { dialSocket, runUntilClosed } from "#ssh/connection/dial.ts";
 import findSocketScript from "./find-socket.sh" with { type: "text" };
 import sudoSocketScript from "./sudo-socket.sh" with { type: "text" };
@@ -36,10 +36,11 @@ async function search(connection: Connection, givenPath: string, deniedPath: str
   const login = formatTarget(connection.target);
   const sudo = rootArgv("sudo", scriptArgv("davit-sudo", sudoSocketScript, deniedPath));
   const argv = scriptArgv("davit-socket", findSocketScript, INSTALLED_SOCKET, givenPath, ...sudo);
-  const { stdout, stderr } = await runUntilClosed(connection, argv, {
+  const started = runUntilClosed(connection, argv, {
     readyOutput: SUDO_SOCKET_OUTPUT,
     onOpen: (input) => endInputIfSocketOpens(connection, givenPath, input),
-  }).catch((cause: unknown) => {
+  });
+  const { stdout, stderr } = await withoutKeepAlives(connection, started).catch((cause: unknown) => {
     // A given path also works for a login that may only forward.
     if (givenPath !== "") return { stdout: "", stderr: "" };
     throw new DavitError("ssh_failed", `cannot look for the coordinator's socket on ${login}: ${reasonOf(cause)}`, {

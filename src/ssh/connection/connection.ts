@@ -123,10 +123,21 @@ async function openHop(
   }
 }
 
-/** Makes any data from the host count as an answer to keep-alives. ssh2 has no public way to restart their timer. */
+/** Makes any data from the host count as an answer to keep-alives. */
 function postponeKeepAlivesOnData(client: Client, socket: Duplex): void {
+  socket.on("data", keepAliveRestartOf(client));
+}
+
+/** ssh2 has no public way to restart their timer. */
+function keepAliveRestartOf(client: Client): () => void {
   const { _resetKA: restartTimer } = client as Client & { readonly _resetKA: () => void };
-  socket.on("data", restartTimer);
+  return restartTimer;
+}
+
+/** While sshd sets up a user's session, it answers no keep-alive. `work` must have a time limit of its own. */
+export function withoutKeepAlives<Result>({ client }: Connection, work: Promise<Result>): Promise<Result> {
+  const timer = setInterval(keepAliveRestartOf(client), TRANSFER_KEEP_ALIVE.intervalMs);
+  return work.finally(() => clearInterval(timer));
 }
 
 /** Opens a TCP stream to `target` through the SSH connection `from`. */

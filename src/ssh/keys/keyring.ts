@@ -37,16 +37,15 @@ export class Keyring {
   readonly #questions = new SerialQueue();
   readonly #loadKeychain: readonly string[] | undefined;
   #openWaits = 0;
-  #lastWaitMs = -Infinity;
 
   /** `loadKeychain` is the command that puts the keys with a saved passphrase into the ssh-agent. */
   constructor(loadKeychain: readonly string[] | undefined = LOAD_KEYCHAIN) {
     this.#loadKeychain = loadKeychain;
   }
 
-  /** Whether a login has recently waited for a passphrase or for an agent, which may want an approval. */
-  hasWaitedWithin(periodMs: number): boolean {
-    return this.#openWaits > 0 || performance.now() - this.#lastWaitMs < periodMs;
+  /** Whether a login is waiting for a passphrase or for an agent, which may want an approval. */
+  get isWaiting(): boolean {
+    return this.#openWaits > 0;
   }
 
   /** Returns the keys that need no question. */
@@ -108,7 +107,6 @@ export class Keyring {
       return await work;
     } finally {
       this.#openWaits -= 1;
-      this.#lastWaitMs = performance.now();
     }
   }
 }

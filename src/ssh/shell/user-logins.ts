@@ -22,6 +22,9 @@ export type LoginOptions = {
   readonly askPassphrase?: AskPassphrase;
 };
 
+/** An sshd that asks name servers or a directory of users may wait out several of their timeouts. */
+const HANDSHAKE_TIMEOUT_MS = 60_000;
+
 const loginsByEnvironment = new WeakMap<Environment, UserLogins>();
 
 /** All parts of a command have the same environment object, and so share their logins. */
@@ -84,6 +87,7 @@ class UserLogins {
       dialPolicy: this.#dialPolicy,
       keepAlive: TRANSFER_KEEP_ALIVE,
       ...USER_LOGIN_OPTIONS,
+      handshakeTimeoutMs: HANDSHAKE_TIMEOUT_MS,
       ...optionalField("relay", jumpConnections.at(-1)),
     }).then((connection) => ({ ...connection, jumpConnections, close: () => (forget(), connection.close()) }));
     opening.then(({ closed }) => closed.then(forget)).catch(forget);

@@ -91,7 +91,7 @@ async function checkConnection(context: CliContext, { name, host, token }: Saved
     });
   printInfo(context, `connecting to ${host}`);
   try {
-    const client = await connectTo(addresses, env, token);
+    const client = await connectTo(addresses, env, token, (message) => printInfo(context, message));
     await client("GET /v1/stacks");
   } catch (cause) {
     const error = cause instanceof DavitError ? cause : new DavitError("unavailable", reasonOf(cause));
