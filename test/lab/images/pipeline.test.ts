@@ -78,7 +78,7 @@ function writeProject(folder: string, version: string): void {
   writeFileSync(join(folder, "compose.yaml"), COMPOSE);
   writeFileSync(
     join(folder, "Dockerfile"),
-    `FROM ${lab.registry}/web:v1\nRUN echo ${version} >/built\nENV WEB_VERSION=${version}\n`,
+    `FROM ${lab.registry}/web:v1\nCOPY . /source\nRUN echo ${version} >/built\nENV WEB_VERSION=${version}\n`,
   );
 }
 
@@ -156,6 +156,8 @@ test("three commands and the workflow deploy a project, with few enough logins f
   expect(await laptop.must(["exec", "shop_web", "sh", "-c", 'cat /built; printf %s "$PASSWORD"'])).toBe(
     `one\n${PASSWORD}`,
   );
+  const copied = await laptop.must(["exec", "shop_web", "sh", "-c", "cat /source/Dockerfile /source/.env; true"]);
+  expect([copied.includes("COPY"), copied.includes("PASSWORD")]).toEqual([true, false]);
   expect(await lab.on("n1", `journalctl | grep -c 'Accepted publickey for davit from ${lab.ip(RUNNER)} '`)).toBe("2");
 });
 

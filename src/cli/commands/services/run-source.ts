@@ -11,6 +11,7 @@ import { withoutAutomatic } from "../../operations/deploy/older-coordinator.ts";
 import { readSecrets } from "../../operations/deploy/secrets.ts";
 import { uploadFolders } from "../../operations/deploy/upload-folders.ts";
 import { buildImages } from "../../operations/images/build.ts";
+import { confirmPushedEnvFiles, warnOfCopiedEnvFiles } from "../../operations/images/copied-env-files.ts";
 import {
   type ComposeResult,
   createVolumeFinder,
@@ -67,15 +68,17 @@ async function uploadComposeService(
   flags: RunSourceFlags,
   compose: ComposeResult,
   shortName: string,
-): Promise<RunSource> {
+): Promise<RunSource | undefined> {
   const name = `${compose.stack.name}_${shortName}`;
   const deployedImage = (await findServices(context, flags, [])).find((service) => service.name === name)?.image;
   const selected = withOnlyServices(compose, [shortName]);
+  if (flags.build && !(await confirmPushedEnvFiles(unlessYes(context, flags), selected))) return undefined;
   const stack = await buildImages(context, selected.stack, selected.builds, {
     build: flags.build,
     dryRun: false,
     isOneOff: true,
   });
+  if (flags.build) warnOfCopiedEnvFiles(context, selected);
   await uploadFolders(context, stack, selected.folders, false);
   // A one-off container is never updated, and an older coordinator would refuse the field.
   const body = { ...withoutAutomatic(stack), secrets: await readSecrets(context, selected.secrets) };

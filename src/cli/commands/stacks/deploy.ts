@@ -20,6 +20,7 @@ import { EXPIRES_FLAG } from "../../operations/deploy/preview.ts";
 import { readSecrets } from "../../operations/deploy/secrets.ts";
 import { warnOfSourceMounts } from "../../operations/deploy/source-mounts.ts";
 import { buildImages } from "../../operations/images/build.ts";
+import { confirmPushedEnvFiles, warnOfCopiedEnvFiles } from "../../operations/images/copied-env-files.ts";
 import { createStaleImageWarner } from "../../operations/images/stale-images.ts";
 import {
   COMPOSE_FLAGS,
@@ -83,11 +84,13 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
     const deployment = { ...compose, stack: withSecrets(compose.stack), serviceNames, isPartial: names.length > 0 };
     if (!(await confirmDeployment(unlessYes(context, flags), deployment, flags))) return;
     if (!(await confirmEnvFiles(unlessYes(context, flags), selected, flags))) return;
+    if (flags.build && !flags.dryRun && !(await confirmPushedEnvFiles(unlessYes(context, flags), selected))) return;
     const inputs = { env: await envToRecord(context, compose, names.length > 0) };
     const buildAndDeploy = async (output: CliContext, dryRun: boolean): Promise<readonly ServiceView[]> => {
       const stack = withSecrets(await buildImages(output, { ...loadedStack, inputs }, builds, { ...flags, dryRun }));
       // The output of a build would push this warning off the screen.
       warnOfSourceMounts(output, selected);
+      if (flags.build) warnOfCopiedEnvFiles(output, selected);
       return await deployStack(
         output,
         { ...compose, stack, isPartial: names.length > 0, startedAtMs },

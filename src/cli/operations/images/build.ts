@@ -150,7 +150,7 @@ function checkMayDeploy({ caller }: VersionView, stack: string): void {
 }
 
 /** The names under which a build is pushed to registries. */
-function registryNames({ image, tags }: BuildSpec): readonly string[] {
+export function registryNames({ image, tags }: BuildSpec): readonly string[] {
   return [image, ...tags].filter(isRegistryImage);
 }
 

@@ -6,7 +6,12 @@ import type { BuildSpec } from "#compose/spec/build.ts";
 import { readTextOrEmpty } from "#disk/read-file.ts";
 
 /** `sources` are paths or patterns in the build context, and "" is all of it. `target` is undefined if it is unknown. */
-export type Copy = { readonly sources: readonly string[]; readonly target: string | undefined };
+export type Copy = {
+  readonly sources: readonly string[];
+  readonly target: string | undefined;
+  /** Set if the files are only mounted for one command. */
+  readonly isMount?: true;
+};
 
 /**
  * Returns the Dockerfile's path for `docker build`. In Compose, the path is relative to the build context. For
@@ -50,7 +55,9 @@ export function parseCopies(dockerfile: string): readonly Copy[] {
 
 function parseBindMount(word: string): readonly Copy[] {
   if (!word.startsWith("--mount=") || /type=(?!bind)|from=/.test(word)) return [];
-  return [{ sources: [normalizeSource(/(?:source|src)=([^,]*)/.exec(word)?.[1] ?? "")], target: undefined }];
+  return [
+    { sources: [normalizeSource(/(?:source|src)=([^,]*)/.exec(word)?.[1] ?? "")], target: undefined, isMount: true },
+  ];
 }
 
 function resolveInImage(workdir: string | undefined, path: string): string | undefined {

@@ -3,11 +3,12 @@
 
 import { createHash } from "node:crypto";
 import { existsSync, lstatSync, readdirSync, readFileSync, readlinkSync, type Stats } from "node:fs";
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import type { BuildSpec } from "#compose/spec/build.ts";
-import { readTextOrEmpty, tryRead } from "#disk/read-file.ts";
+import { tryRead } from "#disk/read-file.ts";
 import { GitIgnore } from "#function-build/git-ignore.ts";
+import { isExcluded, readIgnoreRules } from "./docker-ignore.ts";
 import { parseCopies, readDockerfile } from "./dockerfile.ts";
 
 /** With more files, the check would delay each deployment by seconds. */
@@ -16,8 +17,6 @@ const MAX_FILES = 30_000;
 const MAX_READ_BYTES = 4 * 1024 * 1024;
 /** `COPY . .` copies these too, but a change of them needs no new image. */
 const NO_SOURCE = /^(\.git|node_modules|\.env(\..*)?|.*\.env|(docker-)?compose([.-].*)?\.ya?ml)$/;
-
-type IgnoreRule = { readonly pattern: string; readonly glob: Bun.Glob; readonly isException: boolean };
 
 type SourceFile = readonly [path: string, stat: Stats];
 type Sources = { readonly dockerfile: string; readonly files: readonly SourceFile[] };
@@ -104,26 +103,6 @@ function* listSources(spec: BuildSpec, dockerfile: string): Generator<SourceFile
     // A path that the Dockerfile names, such as dist, counts even if Git ignores it.
     for (const path of paths) yield* walk(path, !isIgnoredByGit(path, true));
   }
-}
-
-function readIgnoreRules({ context, dockerfile = "Dockerfile" }: BuildSpec): readonly IgnoreRule[] {
-  const text =
-    readTextOrEmpty(resolve(context, `${dockerfile}.dockerignore`)) || readTextOrEmpty(join(context, ".dockerignore"));
-  return text
-    .split("\n")
-    .map((line) => line.trim())
-    .filter((line) => line !== "" && !line.startsWith("#"))
-    .map((line) => {
-      const pattern = resolve("/", line.replace(/^!\s*/, "")).slice(1);
-      return { pattern, glob: new Bun.Glob(`${pattern}/**`), isException: line.startsWith("!") };
-    });
-}
-
-/** A rule covers all that is below its path. A folder is searched if an exception may apply within it. */
-function isExcluded(rules: readonly IgnoreRule[], path: string, isFolder: boolean): boolean {
-  const applies = ({ pattern, glob, isException }: IgnoreRule): boolean =>
-    glob.match(`${path}/`) || (isFolder && isException && (pattern.startsWith(`${path}/`) || /\*.*\//.test(pattern)));
-  return path !== "" && rules.findLast(applies)?.isException === false;
 }
 
 function isUnchanged({ context }: BuildSpec, [path, before]: SourceFile): boolean {
