@@ -18,6 +18,9 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.down());
 
+/** Runs a command in a terminal, answers no, and expects it to fail. */
+const declining = (command: string): string => `! echo n | script -qec '${command}' /dev/null`;
+
 function project(name: string, services: object) {
   const folder = new ProjectFolder(cluster, name);
   folder.write("compose.yaml", { services });
@@ -30,7 +33,7 @@ function project(name: string, services: object) {
   return { folder, sh, releases };
 }
 
-test("without --build, services keep their images and commits after an edit, a one-off build and a rollback", async () => {
+test("without --build, services keep their images and commits after an edit, a rollback and a removal", async () => {
   const command = ["sh", "-c", "! grep crash /app/release && exec serve"];
   const web = {
     ...BUILT,
@@ -41,7 +44,6 @@ test("without --build, services keep their images and commits after an edit, a o
   const { sh, releases } = project("stale", { web, worker: BUILT });
   const commit = (await sh(`git init -qb main && ${COMMIT}`)).slice(0, 7);
   await sh(`davit deploy --build && echo two > release && ${COMMIT}`);
-  expect(await sh("davit run --build web cat /app/release")).toMatch(/two$/);
   expect(await sh("GREETING=a davit deploy")).toMatch(/sources of web, worker differ .* --build$/);
   expect(await releases()).toEqual(["one", "one"]);
   await sh("davit deploy --build && davit rollback && GREETING=b davit deploy");
@@ -52,6 +54,36 @@ test("without --build, services keep their images and commits after an edit, a o
   expect(await sh("echo crash > release; ! davit deploy --build web")).toContain("rolled back");
   await sh("GREETING=c davit deploy");
   expect(await releases()).toEqual(["one", "one"]);
+  expect(await sh("davit down && davit deploy")).toContain("was rolled back");
+  expect(await sh("davit deploy")).toContain("nothing to change");
+  expect(await releases()).toEqual(["one", "one"]);
+});
+
+test("a deployment ships the image of a one-off build, and names the worker that still needs a build", async () => {
+  const { sh, releases } = project("migrated", { web: BUILT, worker: BUILT });
+  await sh("davit deploy --build && echo two > release");
+  expect(await sh("davit run --build web cat /app/release")).toMatch(/two$/);
+  expect(await sh("davit deploy")).toMatch(/sources of worker differ .* --build$/);
+  expect(await releases()).toEqual(["two", "one"]);
+});
+
+test("a build names the .env that it copies, asks before a push, and its hint keeps the file out", async () => {
+  const { sh } = project("copied", { web: { ...BUILT, image: `${lab.registry}/copied` } });
+  await sh("echo PASSWORD=secret > .env; sed -i 's|COPY.*|COPY . /app|' Dockerfile");
+  expect(await sh(declining("davit deploy --build"))).toMatch(/copies .env .*nothing was changed/s);
+  const said = await sh("davit deploy --build");
+  expect(await sh("davit exec web ls -a /app")).toContain(".env");
+  expect(await sh(`${/printf .*/.exec(said)?.[0]} && davit deploy --build`)).not.toContain("copies");
+  expect(await sh("davit exec web ls -a /app")).not.toContain(".env");
+});
+
+test("a terminal asks before a missing line or env file changes a live value", async () => {
+  const environment = { PASSWORD: "${PASSWORD}", KEY: "${KEY:-dev}" };
+  const { sh } = project("lines", { web: { image: `${lab.registry}/web:v1`, environment } });
+  await sh("printf 'PASSWORD=a\\nKEY=b' > .env; davit deploy; echo KEY=b > .env");
+  expect(await sh(declining("davit deploy"))).toContain("would lose the value of PASSWORD");
+  expect(await sh(`rm .env; ${declining("PASSWORD=a davit deploy")}`)).toContain("would lose the value of KEY");
+  expect(await sh("davit exec web sh -c 'echo $PASSWORD $KEY'")).toBe("a b");
 });
 
 test("two builds with the same image names on one Docker each deploy their own code", async () => {
