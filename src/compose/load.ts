@@ -215,7 +215,6 @@ function readStack(
   const localMounts = new LocalMounts(localInput, sources, volumes);
   const anonymousVolumes = new AnonymousVolumes({ reader, stack: name, hash, usedNames });
   const allServices = new Set(reader.map(get(merged, "services"), "services")?.entries.keys());
-  const envCharBudget = { remaining: MAX_ENV_CHARS };
   const context: ServiceContext = {
     ...fileContext,
     keys: KNOWN_KEYS,
@@ -224,7 +223,7 @@ function readStack(
     secrets,
     localMounts,
     anonymousVolumes,
-    envCharBudget,
+    envCharBudget: { remaining: MAX_ENV_CHARS },
     nextRunTime: input.nextRunTime,
     volumes,
     networkName: (network) => networks.get(network)?.name,

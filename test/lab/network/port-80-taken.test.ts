@@ -106,4 +106,5 @@ test.each([
   await untilStatusSays("port 80 is taken by nginx");
   await lab.on("n1", command);
   await untilPortAnswers("v1");
+  expect(await deploy()).toMatchObject({ exitCode: 0 });
 });

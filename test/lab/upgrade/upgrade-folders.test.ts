@@ -88,7 +88,7 @@ test("the refusal's hint gives an existing folder a schedule and a second copy, 
   await run("shop", "deploy");
   await waitUntil("the volume has a backup and a second copy", 240_000, async () => {
     const { backup, copy } = await inspect("shop_data");
-    return backup?.last !== undefined && copy?.at !== undefined;
+    return backup?.lastAt !== undefined && copy?.at !== undefined;
   });
   expect(await containers(["n2"])).toEqual(before);
   write("shop", { services, volumes: { data: device("./data", { backup: BACKUP, copies: 2 }) } });

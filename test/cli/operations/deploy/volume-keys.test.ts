@@ -54,7 +54,7 @@ test("the table of this file has every key of a volume", () => {
   expect(known.filter((key) => key !== "x-davit").sort()).toEqual(Object.keys(KEYS).sort());
 });
 
-test.each(KINDS)("every key of %s is obeyed or named", async (...[, declaration, sources, earlier]) => {
+test.for(KINDS)("every key of %s is obeyed or named", async ([, declaration, sources, earlier]) => {
   const dropped: string[] = [];
   for (const [key, [settings, expected]] of Object.entries(KEYS)) {
     const { deploy, stored } = await shop();
