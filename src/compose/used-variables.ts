@@ -1,5 +1,6 @@
 // Finds the variables that the services of a loaded Compose file use, and those whose absence changes a value. Pure.
 
+import { isServerlessFunction } from "#core/model/functions/function.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import type { Environment } from "./tree/interpolate.ts";
 import { type ComposeNode, get, mapAt, type MapNode, type ScalarNode, withoutEntry } from "./tree/node.ts";
@@ -11,6 +12,29 @@ export function usedVariables(merged: MapNode, services: readonly ServiceSpec[])
   ]);
 }
 
+/** Returns the variables that services get from their own `env_file`, as SERVICE/NAME, except those in `known`. */
+export function envFileVariables(
+  merged: MapNode,
+  services: readonly ServiceSpec[],
+  known: readonly string[],
+): readonly string[] {
+  return services.flatMap((spec) => {
+    const service = mapAt(mapAt(merged, "services"), keyOf(spec));
+    const { container } = spec.template;
+    // A function also has variables that davit sets.
+    if (service?.entries.has("env_file") !== true || isServerlessFunction(container)) return [];
+    return Object.keys(container.env)
+      .filter(
+        (name) => container.env[name] !== "" && !known.includes(name) && !hasName(get(service, "environment"), name),
+      )
+      .map((name) => `${keyOf(spec)}/${name}`);
+  });
+}
+
+function keyOf({ name, stack }: ServiceSpec): string {
+  return name.slice(`${stack}_`.length);
+}
+
 type ServiceUpdate = { readonly deployed: ServiceSpec; readonly next: ServiceSpec; readonly isBuilt: boolean };
 
 /** Without `emptied`, the service would lose a value or a part of one. `changed` also has those with another default. */
@@ -18,7 +42,7 @@ export type UnsetVariables = { readonly emptied: readonly string[]; readonly cha
 
 export function unsetVariables(merged: MapNode, values: Environment, update: ServiceUpdate): UnsetVariables {
   const { deployed, next, isBuilt } = update;
-  const service = mapAt(mapAt(merged, "services"), next.name.slice(`${next.stack}_`.length));
+  const service = mapAt(mapAt(merged, "services"), keyOf(next));
   if (service === undefined) return { emptied: [], changed: [] };
   const shared = ["configs", "secrets", "volumes", "networks"].flatMap(
     (key) => (get(service, key) && get(merged, key)) ?? [],
@@ -37,7 +61,7 @@ export function unsetVariables(merged: MapNode, values: Environment, update: Ser
   const isUnset = (name: string): boolean => !Object.hasOwn(values, name);
   return {
     emptied: [...scalars.flatMap(variablesWithoutDefault).filter(isUnset), ...dropped],
-    changed: [...inChangedValues.filter(isUnset), ...dropped],
+    changed: [...inChangedValues.filter(isUnset), ...dropped.flatMap((name) => [name, `${keyOf(next)}/${name}`])],
   };
 }
 
@@ -54,7 +78,7 @@ function unchangedValues(
 
 function hasName(environment: ComposeNode | undefined, name: string): boolean {
   if (environment?.kind === "map") return environment.entries.has(name);
-  return environment !== undefined && scalarsOf(environment).some(({ text }) => text === name);
+  return environment !== undefined && scalarsOf(environment).some(({ text }) => text.split("=")[0] === name);
 }
 
 /** An empty default, as in `${TOKEN:-}`, counts as none. */

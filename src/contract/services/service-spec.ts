@@ -455,7 +455,10 @@ export const imageBuildSchema = z
 export type ImageBuild = Infer<typeof imageBuildSchema>;
 
 export const stackInputsSchema = z.strictObject({
-  /** The paths of the env files, and the names of the variables that got a value from them. */
+  /**
+   * The paths of the env files, and the names of the variables that got a value from them. SERVICE/NAME is a variable
+   * of a service's own `env_file`.
+   */
   env: optional(
     z.strictObject({
       files: z.array(projectText).max(RECORDED_ENV_LIMITS.files),

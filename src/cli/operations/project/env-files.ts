@@ -3,7 +3,7 @@
 
 import { existsSync } from "node:fs";
 import { relative, resolve } from "node:path";
-import { type UnsetVariables, unsetVariables, usedVariables } from "#compose/used-variables.ts";
+import { envFileVariables, type UnsetVariables, unsetVariables, usedVariables } from "#compose/used-variables.ts";
 import { RECORDED_ENV_LIMITS } from "#contract/base/constants.ts";
 import type { StackInputs } from "#contract/services/service-spec.ts";
 import { deepEqual } from "#core/base/canonical.ts";
@@ -29,7 +29,7 @@ export async function envToRecord(
   const { files, variables } = describeEnv(context, compose);
   const recorded = await findRecordedEnv(context, compose);
   const kept = recorded?.variables.filter((name) => isPartial || compose.env.variables.values[name]) ?? [];
-  return { files, variables: [...new Set([...variables, ...kept])].sort().slice(0, RECORDED_ENV_LIMITS.variables) };
+  return { files, variables: [...new Set([...variables, ...kept])].slice(0, RECORDED_ENV_LIMITS.variables).sort() };
 }
 
 async function findRecordedEnv(context: CliContext, { stack }: ComposeResult): Promise<RecordedEnv | undefined> {
@@ -39,10 +39,12 @@ async function findRecordedEnv(context: CliContext, { stack }: ComposeResult): P
 function describeEnv({ cwd }: CliContext, { env, directory, merged, stack }: ComposeResult): RecordedEnv {
   const { values, origins } = env.variables;
   const used = usedVariables(merged, stack.services);
-  const variables = Object.entries(origins)
+  const ofProject = Object.entries(origins)
     .filter(([name, origin]) => used.has(name) && values[name] !== "" && env.files.includes(resolve(cwd, origin)))
-    .map(([name]) => name)
-    .filter((name) => name.length <= RECORDED_ENV_LIMITS.nameChars);
+    .map(([name]) => name);
+  const variables = [...ofProject, ...envFileVariables(merged, stack.services, ofProject)].filter(
+    (name) => name.length <= RECORDED_ENV_LIMITS.nameChars,
+  );
   // A file such as /etc/shop.env is the same for checkouts in different places.
   const files = env.files.map((path) =>
     path.split("/")[1] === directory.split("/")[1] ? relative(directory, path) : path,
@@ -69,8 +71,8 @@ export async function confirmEnvFiles(
     emptied.length === 0 ? "" : `. To empty a variable on purpose, write ${emptied[0]}= before the command`;
   const [reason, hint, question] = hasSameFiles
     ? [
-        `would lose the value of ${changed.join(", ")}, which this command finds neither in an env file nor in the shell`,
-        `to keep a value, add its line to ${files.at(-1) ?? ".env"} again`,
+        `would lose the value of ${changed.join(", ")}, which its env files no longer set`,
+        "to keep a value, add its line again",
         `Deploy ${stack} without ${changed.join(", ")}?`,
       ]
     : [

@@ -93,6 +93,18 @@ test.each([
   expect(await davit("deploy -d", { answers: ["n"] })).toMatchObject({ code: 0, asked: [] });
 });
 
+test("a terminal asks about a line that a service's own env_file has lost, but not about an edit of the Compose file", async () => {
+  const services = "web: {image: web:v1, env_file: web.env, environment: [DEBUG=1]}";
+  const { davit, write } = await localProject(services, { "web.env": "PASSWORD=a" });
+  await davit("deploy -d");
+  write("compose.yaml", `name: shop\nservices: {${services.replace("DEBUG=1", "")}}`);
+  write("web.env", "");
+  const said = expect.stringContaining("would lose the value of web/PASSWORD, which");
+  expect(await davit("deploy -d", { answers: ["n"] })).toMatchObject({ code: 1, said });
+  write(".env", "");
+  expect((await davit("deploy -d")).code).toBe(0);
+});
+
 test("the question about a missing env file names the variable that would get its default", async () => {
   const { davit, cwd } = await twoStacks("environment: {KEY: '${DB:-dev}'}");
   rmSync(join(cwd, ".env"));
