@@ -3,14 +3,7 @@
 // are static files that are served without calling the function. Pure except for reading files.
 
 import { posix } from "node:path";
-import {
-  FILE_VARIABLES,
-  type Omission,
-  OMISSION_VALUES,
-  FILES_FOLDER,
-  PACKAGES_FOLDER,
-  WHOLE_FOLDER,
-} from "#core/model/functions/function-files.ts";
+import { FILE_VARIABLES, FILES_FOLDER, PACKAGES_FOLDER, WHOLE_FOLDER } from "#core/model/functions/function-files.ts";
 import type { Mount } from "#core/model/services/mounts.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import {
@@ -26,6 +19,7 @@ import { absolutePath } from "../tree/paths.ts";
 import { type KeyTable, keyRow } from "../values/key-row.ts";
 import { nodeAt } from "./function-defaults.ts";
 import { siteWarnings } from "./function-site.ts";
+import { type Omission, OMISSION_VALUES } from "./omission.ts";
 
 const KEY_PATH = "services.*.x-davit.function";
 /** A cache is in memory, and counts towards the task's limit. */

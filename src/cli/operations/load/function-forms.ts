@@ -4,7 +4,8 @@
 import type { DavitClient } from "#client/types.ts";
 import type { LoadResult } from "#compose/load.ts";
 import { FUNCTION_MEMORY_BYTES } from "#compose/x-davit/function-defaults.ts";
-import { FILE_VARIABLES, functionHas, type Omission, OMISSION_VALUES } from "#core/model/functions/function-files.ts";
+import { type Omission, OMISSION_VALUES } from "#compose/x-davit/omission.ts";
+import { FILE_VARIABLES, functionHas } from "#core/model/functions/function-files.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 

@@ -37,20 +37,13 @@ export const FILE_VARIABLES = {
   writesAnywhere: "DAVIT_FUNCTION_WRITES_ANYWHERE",
   /** Set if the project's folder is sent as it is: `auto`, or the command that the user has given. */
   start: "DAVIT_FUNCTION_START",
-  /** One of OMISSION_VALUES, if any files that Git ignores are left out. */
+  /** Set if files that Git ignores are left out. Functions that davit 0.4.0 or earlier has created get them. */
   omitsIgnored: "DAVIT_FUNCTION_OMITS_IGNORED",
   /** Set if the files exceed what agents of davit 0.3.0 unpack. */
   isLarge: "DAVIT_FUNCTION_LARGE",
   /** The HashedAssets of a framework's server, as JSON. */
   hashedAssets: "DAVIT_FUNCTION_HASHED_ASSETS",
 } as const;
-
-/**
- * Which of the files that Git ignores are left out. A function keeps the rule of its creation, so that an unchanged
- * project replaces no task: "none" up to davit 0.4.0, "unused" in 0.5.0, and "public" since.
- */
-export type Omission = "none" | "unused" | "public";
-export const OMISSION_VALUES = { unused: "1", public: "public" } as const;
 
 /** Public files whose names change with their contents. `folder` is relative to the files. `urlPath` ends in a slash. */
 export type HashedAssets = { readonly folder: string; readonly urlPath: string };
