@@ -38,8 +38,7 @@ async function main(argv: readonly string[]): Promise<number> {
     }
     case "unpause-helper": {
       const { runUnpauseHelper } = await import("#workers/agent/volumes/moment/unpause-helper.ts");
-      const { createSystemClock } = await import("#system/clock.ts");
-      return await runUnpauseHelper(createSystemClock(), argv.slice(1));
+      return await runUnpauseHelper(argv.slice(1));
     }
     case "match-lines": {
       const { runLineMatcher } = await import("#coordinator/monitoring/line-matcher.ts");

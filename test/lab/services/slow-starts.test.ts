@@ -26,7 +26,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.down());
 
-async function untilHealthyAgain(project: ProjectFolder, attempt: number): Promise<void> {
+async function expectHealthyAgain(project: ProjectFolder, attempt: number): Promise<void> {
   await waitUntil(
     `attempt ${attempt} of ${project.name} is healthy`,
     480_000,
@@ -44,14 +44,12 @@ test.concurrent.each([
     const project = new ProjectFolder(cluster, name);
     const command = ["sh", "-c", `rm /data/hang && while sleep 1; do echo waiting; done; exec ${REDIS}`];
     await project.mustDeploy({ db: { ...CHECKED, command } }, ["data"]);
-    await waitUntil(
-      "the rollout has ended",
-      60_000,
-      async () => !(await project.must("davit rollout ls")).includes(`${name}_db`),
+    await waitUntil("the version has passed its monitor time", 60_000, async () =>
+      (await project.must(`davit rollout history ${name}_db --json`)).includes('"stable": true'),
     );
     await project.must(`davit exec ${name}_db touch /data/hang`);
     await project.run(cause);
-    await untilHealthyAgain(project, attempt);
+    await expectHealthyAgain(project, attempt);
   },
   TEST_MS,
 );
@@ -64,7 +62,7 @@ test.concurrent(
     await project.mustDeploy({ db: { ...CHECKED, command } }, ["data"]);
     await project.must("davit exec loading_db redis-cli debug populate 3000 key 10000");
     await project.run("davit exec loading_db redis-cli shutdown save");
-    await untilHealthyAgain(project, 2);
+    await expectHealthyAgain(project, 2);
     expect(await project.must("davit exec loading_db redis-cli dbsize")).toBe("3000");
   },
   TEST_MS,
