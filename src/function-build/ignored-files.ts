@@ -24,15 +24,16 @@ export function withoutIgnored(root: string, files: CollectedFiles, request: Fil
   const ignored = findIgnored(root, files, request);
   if (ignored.length === 0) return files;
   const { omitsIgnored = "none" } = request;
+  const mayLeak = createLeakCheck(root, files);
   const { omitted = [], sent = [] } = Object.groupBy(ignored, (file) =>
-    omitsIgnored === "unused" || (omitsIgnored === "public" && mayLeak(root, files, file)) ? "omitted" : "sent",
+    omitsIgnored === "unused" || (omitsIgnored === "public" && mayLeak(file)) ? "omitted" : "sent",
   );
   const namesOf = (list: readonly IgnoredFile[]): string =>
     formatPathList([...new Set(list.map(({ part }) => relative(root, part)))]);
   const warnings = new Set(files.warnings);
   if (sent.length > 0)
     warnings.add(
-      `files that Git ignores are sent${sent.some((file) => mayLeak(root, files, file)) ? ", and may be public" : ""}: ${namesOf(sent)}. Move them out of the project, or name them with --files`,
+      `files that Git ignores are sent${sent.some(mayLeak) ? ", and may be public" : ""}: ${namesOf(sent)}. Move them out of the project, or name them with --files`,
     );
   if (omitted.length > 0)
     warnings.add(
@@ -42,9 +43,21 @@ export function withoutIgnored(root: string, files: CollectedFiles, request: Fil
   return { ...files, warnings: [...warnings], entries: files.entries.filter((entry) => !omittedEntries.has(entry)) };
 }
 
-function mayLeak(root: string, { assets, served = [] }: CollectedFiles, { entry, source }: IgnoredFile): boolean {
-  if (ENV_FILE_COPY.test(source) || (assets !== undefined && folderContains(assets, entry.path))) return true;
-  return [join(root, "public"), ...served].some((folder) => folderContains(folder, source));
+function createLeakCheck(
+  root: string,
+  { assets, entries, served = [] }: CollectedFiles,
+): (file: IgnoredFile) => boolean {
+  // A hand-written file server has no call that davit knows, but its folder has a start page.
+  const sites = entries.flatMap((entry) =>
+    entry.kind === "file" && entry.source !== undefined && basename(entry.path) === "index.html"
+      ? dirname(entry.source)
+      : [],
+  );
+  const folders = [join(root, "public"), ...served, ...sites];
+  return ({ entry, source }) =>
+    ENV_FILE_COPY.test(source) ||
+    (assets !== undefined && folderContains(assets, entry.path)) ||
+    folders.some((folder) => folderContains(folder, source));
 }
 
 function findIgnored(

@@ -390,6 +390,11 @@ test.each([
     expect(/Git ignores are not sent: (.*?)\. /.exec(said)?.[1]?.split(", ").sort().join(" ")).toBe(omitted);
 });
 
+test("a new server lacks the ignored files of a folder with a start page, however it serves them", async () => {
+  const { deploy } = await cluster({ ...GENERATING_SERVER, "www/index.html": "hello" });
+  expect(await deploy(".")).toMatch(/Git ignores are not sent: .*www\/dump.sql/);
+});
+
 test("a server that davit 0.5.0 has created keeps its rule for ignored files", async () => {
   const { run, deploy } = await cluster(GENERATING_SERVER);
   await deploy(".");
