@@ -68,6 +68,15 @@ test("a long pause does not restart a service with a quick check in its Compose 
   expect(await attempts()).toEqual(UNDISTURBED);
 });
 
+test("davit exec waits for the pause of a backup", async () => {
+  await deploy("exec", on("n1"));
+  await runBeforeProgram(lab, "n1", "cp", "/paused/", "rm $0; sleep 3");
+  const backup = backUp();
+  await waitUntil("it is paused", 60_000, async () => (await lab.on("n1", "docker ps")).includes("(Paused)"));
+  expect(await shop.must("davit exec exec_db redis-cli ping")).toBe("PONG");
+  expect(await backup).toContain("with a pause");
+});
+
 test("a second copy does not restart an image with a check", async () => {
   await deploy("copied", {}, {}, { "x-davit": { copies: 2 } });
   const copiedAt = async () => (await cluster.coordinator.get<VolumeView>("/v1/volumes/copied_data")).copy?.at;

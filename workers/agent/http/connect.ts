@@ -9,6 +9,7 @@ import { asId } from "#core/base/ids.ts";
 import type { QueryReader } from "#core/protocol/agent-api.ts";
 import { socketControls } from "../engine/exec.ts";
 import { addressOf } from "../plan/shared-network.ts";
+import { isUp } from "../plan/types.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { serveSession } from "./exec.ts";
 
@@ -48,7 +49,7 @@ export async function serveConnect(
 function runningAddressOf({ core }: HttpHandlerContext, taskId: string): string {
   const assignment = core.assignments.tasks.get(asId<"task">(taskId));
   const running = core.engineView.containers.find(
-    ({ labels, state }) => labels["davit.task"] === taskId && state === "running",
+    (container) => container.labels["davit.task"] === taskId && isUp(container),
   );
   if (assignment === undefined || running === undefined)
     throw new DavitError("unavailable", `cannot connect to task ${taskId}: it has no running container on this node`);

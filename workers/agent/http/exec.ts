@@ -5,7 +5,10 @@ import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { type QueryReader, UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
 import { EXEC_FRAME, encodeExecFrame, type ExecFrame, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
+import type { Clock } from "#ports/clock.ts";
 import { EngineError, type ExecRequest, type ExecSession } from "#ports/container-engine.ts";
+import { isUp } from "../plan/types.ts";
+import { takeTurn } from "../volumes/base/container-turns.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { functionAssignmentOf } from "./logs.ts";
 
@@ -13,6 +16,10 @@ import { functionAssignmentOf } from "./logs.ts";
  * The limit for input that the command has not read yet. Above this limit, the agent stops reading from the connection.
  */
 const MAX_UNWRITTEN_BYTES = 1024 * 1024;
+/** The command line waits 10 s for a command to start. A later start would run unseen. */
+const MAX_PAUSE_WAIT_MS = 8_000;
+/** Docker answers before the command has started, so a pause is kept away for this long. */
+const COMMAND_START_MS = 2_000;
 
 /**
  * Runs until the command exits or the connection closes. If the command cannot start, throws before the HTTP upgrade.
@@ -26,7 +33,7 @@ export async function serveExec(
 ): Promise<void> {
   const request = readExecRequest(query);
   const container = context.core.engineView.containers.find(
-    (candidate) => candidate.labels["davit.task"] === taskId && candidate.state === "running",
+    (candidate) => candidate.labels["davit.task"] === taskId && isUp(candidate),
   );
   if (container === undefined)
     throw new DavitError(
@@ -44,7 +51,21 @@ export async function serveExec(
     serveSession(socket, initialBytes, (onOutput) =>
       context.engine.exec(container.id, request, onOutput).catch(rethrowRefusal),
     );
-  await (context.core.lightSleep?.whileThawed(taskId, serve) ?? serve());
+  const endTurn = await waitForPause(context.core.clock, taskId, container.id);
+  await (context.core.lightSleep?.whileThawed(taskId, serve) ?? serve()).finally(endTurn);
+}
+
+/** Returns a function that allows the next pause. Throws `unavailable` if the present one lasts too long. */
+async function waitForPause(clock: Clock, taskId: string, containerId: string): Promise<() => void> {
+  const turn = takeTurn(clock, [containerId], COMMAND_START_MS, { isShared: true });
+  const timeout = Promise.withResolvers<undefined>();
+  const timer = clock.after(MAX_PAUSE_WAIT_MS, () => timeout.resolve(undefined));
+  const endTurn = await Promise.race([turn, timeout.promise]);
+  timer.cancel();
+  if (endTurn !== undefined) return endTurn;
+  throw new DavitError("unavailable", `cannot run a command in task ${taskId}: it is paused for a backup or a copy`, {
+    hint: "try again in a few seconds",
+  });
 }
 
 /** The coordinator reports other errors than a conflict as `unavailable`, which tells scripts to try again. */

@@ -1,28 +1,34 @@
-// Lets the pause of a second copy and the commands of a backup take turns in a container. Docker refuses a command in a
-// paused container, and may hang if it pauses a container while a command starts there.
+// Lets pauses and the starts of commands take turns in a container. Docker refuses a command in a paused container, and
+// may hang if it pauses a container while a command starts there.
 
 import type { Clock } from "#ports/clock.ts";
 
-/** For each container, the end of the last turn that somebody has or waits for. */
-const lastTurns = new Map<string, Promise<void>>();
+type Turn = { readonly containerIds: readonly string[]; readonly isShared: boolean; readonly ended: Promise<void> };
+
+/** The turns that somebody has or waits for. */
+const turns = new Set<Turn>();
 
 /**
- * Waits until the earlier turns in these containers have ended. Returns a function that ends this turn. It ends by itself
- * after `limitMs`, so that nobody waits for a caller that has failed.
+ * Waits until the earlier turns in these containers have ended; shared turns do not wait for each other. Returns a
+ * function that ends this turn. It ends by itself after `limitMs`, so that nobody waits for a caller that has failed.
  */
 export async function takeTurn(
   clock: Pick<Clock, "after">,
   containerIds: readonly string[],
   limitMs: number,
+  { isShared = false }: { readonly isShared?: boolean } = {},
 ): Promise<() => void> {
-  const earlier = containerIds.flatMap((id) => lastTurns.get(id) ?? []);
-  const { promise: turn, resolve } = Promise.withResolvers<void>();
-  for (const id of containerIds) lastTurns.set(id, turn);
-  await Promise.all(earlier);
+  const earlier = [...turns].filter(
+    (other) => !(isShared && other.isShared) && other.containerIds.some((id) => containerIds.includes(id)),
+  );
+  const { promise: ended, resolve } = Promise.withResolvers<void>();
+  const turn = { containerIds, isShared, ended };
+  turns.add(turn);
+  await Promise.all(earlier.map((other) => other.ended));
   const timer = clock.after(limitMs, end);
   function end(): void {
     timer.cancel();
-    for (const id of containerIds) if (lastTurns.get(id) === turn) lastTurns.delete(id);
+    turns.delete(turn);
     resolve();
   }
   return end;
