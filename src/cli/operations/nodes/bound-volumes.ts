@@ -19,7 +19,7 @@ export type BoundVolume = { readonly volume: VolumeView; readonly services: read
  */
 export async function findBoundVolumes(
   context: CliContext,
-  { id, name, presence }: NodeView,
+  { id, name, presence, availability }: NodeView,
 ): Promise<readonly BoundVolume[]> {
   const client = await context.client();
   const runningTasks = (await client("GET /v1/nodes/{ref}/tasks", { ref: id })).filter(
@@ -29,9 +29,10 @@ export async function findBoundVolumes(
   const globalServices = new Set(
     allServices.filter(({ mode }) => mode.kind === "global").map((service) => service.name),
   );
+  const hasLostTasks = presence !== "ready" || availability === "drain";
   const idle = allServices.filter(
     ({ name: service, asleep, stopped, desired }) =>
-      asleep === true || stopped === true || (presence !== "ready" && desired > 0 && !globalServices.has(service)),
+      asleep === true || stopped === true || (hasLostTasks && desired > 0 && !globalServices.has(service)),
   );
   const scheduled = (await client("GET /v1/jobs")).filter(
     ({ mode, schedule, after }) => mode.kind === "replicated-job" && (schedule !== undefined || after.length > 0),

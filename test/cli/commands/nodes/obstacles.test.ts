@@ -41,6 +41,14 @@ test("a drain asks about a volume that cannot move before it moves another one",
   expect(output).not.toContain("shop_app");
 });
 
+test("the removal of a drained node names the services whose data is still there, before it asks", async () => {
+  const serving = await deployOnN1({ app: APP });
+  await paste(serving, "davit node drain n1 --detach");
+  const cli = new Harness({ client: serving.client, isTerminal: true, answers: ["n"] });
+  await cli.run("node", "rm", "n1");
+  expect(cli.screen).toMatch(/their data is there: shop_app \(shop_a\).*nothing was changed/s);
+});
+
 test("a drain asks about an image that the other node cannot get", async () => {
   const serving = await deployOnN1({ app: { ...APP, pull_policy: "never" } });
   serving.backend.localImageOf = () => ({ isPresent: false, volumes: [] });
