@@ -1,7 +1,7 @@
 // Names the env files and the files of secrets that a build copies along with their folder, as `COPY . .` does. davit
 // does not leave them out itself, because some builds read them.
 
-import { lstatSync } from "node:fs";
+import { lstatSync, readdirSync } from "node:fs";
 import { join, relative } from "node:path";
 import type { BuildSpec } from "#compose/spec/build.ts";
 import { secretFilesOf } from "#compose/x-davit/function-files.ts";
@@ -13,6 +13,9 @@ import { ask, type Conflict, warn } from "../project/conflict.ts";
 import { registryNames } from "./build.ts";
 import { ignoreFileOf, isExcluded, readIgnoreRules } from "./docker-ignore.ts";
 import { parseCopies, readDockerfile } from "./dockerfile.ts";
+
+const ENV_FILE = /^\.env(\.|$)|\.env$/;
+const TEMPLATE = /\b(example|sample|template|dist|defaults?)\b/;
 
 /** A push to a registry cannot be taken back, so a terminal asks before the build. Returns false if the user declines. */
 export async function confirmPushedEnvFiles(context: CliContext, compose: ComposeResult): Promise<boolean> {
@@ -54,7 +57,11 @@ function findCopied(spec: BuildSpec, files: readonly string[]): readonly string[
   const sources = parseCopies(readDockerfile(spec)).flatMap((copy) => (copy.isMount ? [] : copy.sources));
   const rules = readIgnoreRules(spec);
   const named = [...sources, ...rules.map(({ pattern }) => pattern)];
-  return [join(spec.context, ".env"), ...files]
+  // The files of other environments often lie beside the one that this deployment reads.
+  const usual = (tryRead(() => readdirSync(spec.context)) ?? []).filter(
+    (name) => ENV_FILE.test(name) && !TEMPLATE.test(name),
+  );
+  return [...usual.sort().map((name) => join(spec.context, name)), ...files]
     .filter(hasContent)
     .map((file) => relative(spec.context, file))
     .filter((path) => !path.startsWith("../") && !named.includes(path) && !isExcluded(rules, path, false))

@@ -23,6 +23,12 @@ test.each([
   expect([code, asked, /copies (.*) into/.exec(said)?.[1]]).toEqual([0, [], names]);
 });
 
+test("a build also names the env files of other environments, but no example", async () => {
+  const others = { ".env.production": "A=1", "staging.env": "A=2", ".env.example": "A=" };
+  const { davit } = await localProject("web: {build: .}", { ...FILES, ...others });
+  expect((await davit("deploy -d --build")).said).toContain("copies .env, .env.production, staging.env into");
+});
+
 test("the command in the hint keeps the file out, also if .dockerignore lacks its last line break", async () => {
   const { davit, cwd } = await localProject("web: {build: .}", { ...FILES, ".dockerignore": "notes" });
   execSync(/printf .*/.exec((await davit("deploy -d --build")).said)?.[0] ?? "false", { cwd });
