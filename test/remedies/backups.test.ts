@@ -220,6 +220,11 @@ test("the backup that a new cluster has restored counts, until the volume's data
   expect((await shop.view()).restoredFrom).toBeUndefined();
 });
 
+test("--verify says that it does not use --to", async () => {
+  const shop = await shopWithBackup();
+  expect(await shop.run("volume backup shop_data --verify --to n1:/srv/other")).toContain("--to has no effect");
+});
+
 test("--verify names the restored backup if the volume's own repository is another one", async () => {
   const shop = await BackedUpShop.deploy();
   shop.snapshots = [{ id: "01d0", atMs: shop.serving.backend.model.nowMs - HOUR_MS }];

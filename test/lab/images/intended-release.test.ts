@@ -81,8 +81,8 @@ test("a terminal asks before a missing line or env file changes a live value", a
   const environment = { PASSWORD: "${PASSWORD}", KEY: "${KEY:-dev}" };
   const { sh } = project("lines", { web: { image: `${lab.registry}/web:v1`, environment } });
   await sh("printf 'PASSWORD=a\\nKEY=b' > .env; davit deploy; echo KEY=b > .env");
-  expect(await sh(declining("davit deploy"))).toContain("would lose the value of PASSWORD");
-  expect(await sh(`rm .env; ${declining("PASSWORD=a davit deploy")}`)).toContain("would lose the value of KEY");
+  expect(await sh(declining("davit deploy"))).toContain("loses the value of PASSWORD");
+  expect(await sh(`rm .env; ${declining("PASSWORD=a davit deploy")}`)).toContain("loses the value of KEY");
   expect(await sh("davit exec web sh -c 'echo $PASSWORD $KEY'")).toBe("a b");
 });
 

@@ -133,6 +133,8 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
   },
   async func({ to, verify, force, ...flags }, ref) {
     if (verify && force) throw new DavitError("invalid_input", "--force has no meaning with --verify");
+    if (verify && to !== undefined)
+      printInfo(this, "warning: --to has no effect with --verify, which tests the last backup and makes no new one");
     const body = { ...optionalField("repository", to), ...(force ? { force } : {}) };
     const client = await this.client();
     const requested = verify

@@ -71,9 +71,9 @@ export async function confirmEnvFiles(
     emptied.length === 0 ? "" : `. To empty a variable on purpose, write ${emptied[0]}= before the command`;
   const [reason, hint, question] = hasSameFiles
     ? [
-        `would lose the value of ${changed.join(", ")}, which its env files no longer set`,
+        `loses the value of ${listVariables(changed)} in this deployment, because its env files no longer set it`,
         "to keep a value, add its line again",
-        `Deploy ${stack} without ${changed.join(", ")}?`,
+        `Deploy ${stack} without ${listVariables(changed)}?`,
       ]
     : [
         `was deployed with ${listFiles(recorded.files)}, but this command reads ${listFiles(files)}${describeLoss({ emptied, changed })}`,
@@ -89,7 +89,7 @@ export async function confirmEnvFiles(
 
 function describeLoss({ emptied, changed }: UnsetVariables): string {
   if (emptied.length > 0) return `. That would empty ${emptied.join(", ")}`;
-  return changed.length === 0 ? "" : `. It would lose the value of ${changed.join(", ")}`;
+  return changed.length === 0 ? "" : `. It loses the value of ${listVariables(changed)}`;
 }
 
 /** Returns those of `suspects` whose absence changes a deployed service. */
@@ -112,6 +112,10 @@ async function findUnset(
     emptied: suspects.filter((name) => found.some(({ emptied }) => emptied.includes(name))),
     changed: suspects.filter((name) => found.some(({ changed }) => changed.includes(name))),
   };
+}
+
+function listVariables(names: readonly string[]): string {
+  return names.map((name) => name.replace(/^(.*?)\/(.*)/, "$2 (from the env_file of $1)")).join(", ");
 }
 
 function listFiles(files: readonly string[]): string {

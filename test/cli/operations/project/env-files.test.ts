@@ -86,7 +86,7 @@ test.each([
   const { davit, write, container } = await twoStacks(keys);
   const before = await container();
   write(".env", "");
-  const said = expect.stringContaining("would lose the value of DB");
+  const said = expect.stringContaining("loses the value of DB");
   expect(await davit("deploy -d", { answers: ["n"] })).toMatchObject({ code: 1, said });
   expect(await container()).toEqual(before);
   expect(await davit("deploy -d")).toMatchObject({ code: 0, said });
@@ -99,7 +99,7 @@ test("a terminal asks about a line that a service's own env_file has lost, but n
   await davit("deploy -d");
   write("compose.yaml", `name: shop\nservices: {${services.replace("DEBUG=1", "")}}`);
   write("web.env", "");
-  const said = expect.stringContaining("would lose the value of web/PASSWORD, which");
+  const said = expect.stringContaining("loses the value of PASSWORD (from the env_file of web) in");
   expect(await davit("deploy -d", { answers: ["n"] })).toMatchObject({ code: 1, said });
   write(".env", "");
   expect((await davit("deploy -d")).code).toBe(0);
@@ -109,7 +109,7 @@ test("the question about a missing env file names the variable that would get it
   const { davit, cwd } = await twoStacks("environment: {KEY: '${DB:-dev}'}");
   rmSync(join(cwd, ".env"));
   const { code, said, asked } = await davit("deploy -d", { answers: ["n"] });
-  expect([code, asked.length, said]).toEqual([1, 1, expect.stringContaining("would lose the value of DB")]);
+  expect([code, asked.length, said]).toEqual([1, 1, expect.stringContaining("loses the value of DB")]);
 });
 
 test.each([
