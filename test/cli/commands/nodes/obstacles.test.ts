@@ -46,7 +46,7 @@ test("the removal of a drained node names the services whose data is still there
   await paste(serving, "davit node drain n1 --detach");
   const cli = new Harness({ client: serving.client, isTerminal: true, answers: ["n"] });
   await cli.run("node", "rm", "n1");
-  expect(cli.screen).toMatch(/their data is there: shop_app \(shop_a\).*nothing was changed/s);
+  expect(cli.screen).toMatch(/their data is there:\s+shop_app \(shop_a\).*nothing was changed/s);
 });
 
 test("a drain asks about an image that the other node cannot get", async () => {
