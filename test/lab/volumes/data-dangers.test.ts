@@ -167,3 +167,12 @@ test("a removal takes a sent folder along with its last write, and status names 
   expect(await project.must("davit exec kv redis-cli get key")).toBe("kept");
   await untilStatus(/left_app.*Add the host again.*davit volume restore/s);
 });
+
+test("the removal of a drained node first names the data that is still there", async () => {
+  await deploy("drained", { app: { image: WEB, volumes: ["data:/data"] } });
+  await project.must("davit node drain n2 --detach");
+  await waitUntil("the task has stopped", WAIT_MS, async () => !(await lab.on("n2", "docker ps")).includes("drained"));
+  expect(await project.must("davit node rm n2 2>&1")).toMatch(
+    /data is there: drained_app \(drained_data\).*removed n2/s,
+  );
+});
