@@ -138,7 +138,7 @@ test("a sent folder at an image's VOLUME takes edits, and waits for its lost nod
   await untilStatus(/davit volume forget first_kv/);
   await lab.run("heal");
   await project.untilHealthy("kv", 1);
-  expect(await project.must("davit exec kv redis-cli get key")).toBe("kept");
+  expect(await project.run("davit exec kv redis-cli get key")).toMatchObject({ stdout: "kept\n" });
 });
 
 test("a sent folder that was written while the coordinator was down waits for its lost node", async () => {
