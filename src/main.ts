@@ -36,10 +36,6 @@ async function main(argv: readonly string[]): Promise<number> {
       const { runCopyHelper } = await import("#workers/agent/copy/main.ts");
       return await runCopyHelper(argv.slice(1));
     }
-    case "unpause-helper": {
-      const { runUnpauseHelper } = await import("#workers/agent/volumes/moment/unpause-helper.ts");
-      return await runUnpauseHelper(argv.slice(1));
-    }
     case "match-lines": {
       const { runLineMatcher } = await import("#coordinator/monitoring/line-matcher.ts");
       return await runLineMatcher();

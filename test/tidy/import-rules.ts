@@ -61,7 +61,6 @@ const ROOTS = new Set([
   "src/coordinator/main.ts",
   "src/cli/main.ts",
   "workers/agent/main.ts",
-  "workers/agent/volumes/moment/unpause-helper.ts",
   "workers/compose/main.ts",
 ]);
 const ADAPTERS = /^src\/(system\/|store\/open\.ts$)/;

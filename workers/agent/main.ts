@@ -94,8 +94,11 @@ import { hostPortsOfTasks } from "./tasks/task-ports.ts";
 import { isolatedProbes } from "./trial/isolated-probes.ts";
 import type { TrialPorts } from "./trial/start-service.ts";
 import { Trials } from "./trial/trials.ts";
+import type { VolumeOperationDeps } from "./volumes/base/operation.ts";
 import type { ProgramObserver } from "./volumes/base/program.ts";
 import { DataWatch } from "./volumes/data-watch.ts";
+import { endLeftoverPauses } from "./volumes/moment/freeze.ts";
+import { endPauses } from "./volumes/moment/pause.ts";
 import { removeLeftoverCopies } from "./volumes/moment/work-folder.ts";
 import { SentFilesStore } from "./volumes/sent-files/sent-files-store.ts";
 import { createVolumeDisk } from "./volumes/store/volume-disk.ts";
@@ -192,6 +195,7 @@ async function serve(paths: AgentPaths): Promise<number> {
   configureLog((process.env["DAVIT_LOG"] ?? "info") as LogLevel);
   const config = readNodeConfig(paths.configDir);
   createDirectories(paths);
+  void endLeftoverPauses();
   const systemd = createSdNotify(process.env["NOTIFY_SOCKET"]);
   const volumes = new DockerVolumes(paths.engineSocket);
   const stores = createVolumeStores(volumes, config);
@@ -205,7 +209,7 @@ async function serve(paths: AgentPaths): Promise<number> {
   );
   const volumeHost = { volumes, clock: core.clock, clusterId: config.clusterId };
   const trials = createTrials(components, volumeHost, paths);
-  const volumeOperationDeps = { ...paths, ...lowerPriorityOption(core), ...volumeHost, trials };
+  const volumeOperationDeps = { ...paths, ...processControlsOf(components), ...volumeHost, trials };
   const proxyGroupId = (): number | undefined => groupIdOf("haproxy");
   const httpContext = { core, engine, ingress, images, folders, volumes, ...stores, volumeOperationDeps, logArchive };
   const httpServer = await serveHttpApi(`${paths.runtimeDir}/agent.sock`, groupId, {
@@ -242,8 +246,8 @@ async function serve(paths: AgentPaths): Promise<number> {
   imagePruner.stop();
   diskRecovery.stop();
   controlServer.stop(true);
-  httpServer.close();
-  for (const server of localServers) server.close();
+  for (const server of [httpServer, ...localServers]) server.close();
+  await endPauses();
   await core.close();
   return 0;
 }
@@ -420,6 +424,15 @@ function createImagePruner(
   const { clock, log } = core;
   const resolve: ImagePrunerContext["resolveImage"] = (image) => resolveImage({ engine, core }, { image });
   return new ImagePruner({ engine, disk, clock, log, core, diskSpace, resolveImage: resolve });
+}
+
+/** Returns what volume operations need to pause containers, and to lower the priority of their programs. */
+function processControlsOf({
+  core,
+  engine,
+}: AgentComponents): Pick<VolumeOperationDeps, "pauses" | "pidOf" | "lowerPriority"> {
+  const pidOf = async (id: string): Promise<number> => (await engine.inspectContainer(id))?.pid ?? 0;
+  return { ...lowerPriorityOption(core), pauses: core.pauses, pidOf };
 }
 
 /** Returns the `lowerPriority` callback for the programs that volume operations and log searches run. */

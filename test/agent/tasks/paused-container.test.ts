@@ -25,6 +25,18 @@ test("pausing a container for ten seconds changes nothing, but a longer pause ma
   expect(world.status(1)).toMatchObject({ attempt: 1, reason: "" });
 });
 
+test("the stop of a task ends its own pause, and no other", async () => {
+  const world = await new AgentWorld().start();
+  await world.assign(taskAssignmentOf(1), taskAssignmentOf(2));
+  await world.clock.advance(60_000);
+  const ended: number[] = [];
+  for (const task of [1, 2])
+    world.core.pauses.begin([{ id: world.status(task)?.containerId ?? "", name: "db" }], () => ended.push(task));
+  await world.assign(taskAssignmentOf(1));
+  await world.clock.advance(9_000);
+  expect(ended).toEqual([2]);
+});
+
 describe.each([
   { kind: "image", intervalMs: 30_000, retries: 3 },
   { kind: "image", intervalMs: 2_000, retries: 1 },
@@ -66,6 +78,21 @@ describe.each([
       for (const task of [DATABASE, CALLER]) expect(world.status(task)).toMatchObject({ healthy: true, reason: "" });
       world.probes.clear();
       await world.clock.advance(290_000);
+    }
+    expect(stopsOf(world)).toEqual([]);
+  });
+
+  test("a pause of which Docker knows nothing stops neither the task nor its caller", async () => {
+    const world = await started();
+    const database = { id: world.status(DATABASE)?.containerId ?? "", name: "db" };
+    for (let count = 0; count < 8; count++) {
+      const end = world.core.pauses.begin([database], () => expect.fail("it has ended early"));
+      for (const task of [DATABASE, CALLER]) world.probes.set(taskId(task), FAILING);
+      await world.clock.advance(10_000);
+      for (const task of [DATABASE, CALLER]) expect(world.status(task)).toMatchObject({ healthy: true, reason: "" });
+      world.probes.clear();
+      end();
+      await world.clock.advance(295_000);
     }
     expect(stopsOf(world)).toEqual([]);
   });

@@ -15,9 +15,13 @@ import type { EngineVolume, EngineVolumes, MountingContainer } from "#ports/engi
 import { createSystemClock } from "#system/clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
 import { runOnHost } from "#workers/agent/os/run-command.ts";
+import { Pauses } from "#workers/agent/tasks/pauses.ts";
 import { serveVolumeOperation } from "#workers/agent/volumes/serve-operation.ts";
 
 const clock = createSystemClock();
+
+/** The containers of these tests have no processes. */
+export const PAUSE_DEPS = { pauses: new Pauses(clock, silentLog, () => undefined), pidOf: async () => 0 };
 
 export class LocalNode {
   readonly root = mkdtempSync(join(tmpdir(), "davit-node-"));
@@ -72,6 +76,7 @@ export class LocalNode {
       volumes: this.volumes,
       clock,
       clusterId: "c",
+      ...PAUSE_DEPS,
       stateDir: `${this.root}/state`,
       runtimeDir: `${this.root}/run`,
       lowerPriority: () => {

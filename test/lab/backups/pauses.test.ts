@@ -6,7 +6,7 @@ import { pushImages } from "../apps/images.ts";
 import { type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { ProjectFolder } from "../harness/project-folder.ts";
-import { runBeforeProgram } from "../harness/run-before.ts";
+import { IS_FROZEN, runBeforeProgram } from "../harness/run-before.ts";
 import type { ServiceText } from "../harness/stack.ts";
 
 const lab = testLab();
@@ -21,7 +21,8 @@ beforeAll(async () => {
   await pushImages(lab, image);
 });
 afterEach(async () => {
-  for (const node of cluster.nodes) await lab.on(node, "rm -f /usr/local/bin/cp; systemctl start davit-agent");
+  for (const node of cluster.nodes)
+    await lab.on(node, "rm -f /usr/local/bin/cp /usr/local/bin/systemd-run; systemctl start davit-agent");
   await cluster.coordinator.untilConnected();
   await shop.remove();
 });
@@ -33,6 +34,7 @@ const attempts = async () =>
   (await Promise.all(["db", "app"].map((name) => shop.tasks(name, true))))
     .flat()
     .map(({ attempt, healthy }) => ({ attempt, healthy }));
+const isFrozen = async (node = "n1") => (await lab.shell(node, IS_FROZEN)).exitCode === 0;
 const UNDISTURBED = [1, 1].map((attempt) => ({ attempt, healthy: true }));
 
 /** `app` writes to `db` all the time, and its health check asks `db`. */
@@ -56,8 +58,9 @@ test.each([
   await runBeforeProgram(lab, node, "cp", "/paused/", "rm $0; sleep 7");
   expect(await backUp()).toContain("with a pause");
   await shop.must(`davit volume export ${shop.name}_data > export.tar`);
+  expect(await lab.on(node, "docker ps")).not.toContain("unhealthy");
   const isHealthy = async () => (await lab.on(node, "docker ps")).includes("(healthy)");
-  await waitUntil("Docker has run its next check", 120_000, isHealthy);
+  await waitUntil("Docker's check has passed", 120_000, isHealthy);
   expect(await attempts()).toEqual(UNDISTURBED);
 });
 
@@ -72,7 +75,7 @@ test("davit exec waits for the pause of a backup", async () => {
   await deploy("exec", on("n1"));
   await runBeforeProgram(lab, "n1", "cp", "/paused/", "rm $0; sleep 3");
   const backup = backUp();
-  await waitUntil("it is paused", 60_000, async () => (await lab.on("n1", "docker ps")).includes("(Paused)"));
+  await waitUntil("it is paused", 60_000, isFrozen);
   expect(await shop.must("davit exec exec_db redis-cli ping")).toBe("PONG");
   expect(await backup).toContain("with a pause");
 });
@@ -84,7 +87,7 @@ test("a second copy does not restart an image with a check", async () => {
   expect(await attempts()).toEqual(UNDISTURBED);
 });
 
-test("a program that breaks after its pause is restarted, although Docker reports nothing", async () => {
+test("a program that breaks after its pause is restarted", async () => {
   await deploy("broken", { ...on("n1"), healthcheck: { interval: "10s" } });
   const [{ containerId } = expect.fail()] = await shop.tasks("db");
   const pid = await lab.on("n1", `docker inspect --format '{{.State.Pid}}' ${containerId}`);
@@ -93,13 +96,39 @@ test("a program that breaks after its pause is restarted, although Docker report
   await waitUntil("it is restarted", 120_000, async () => (await shop.tasks("db"))[0]?.attempt === 2);
 });
 
+test.each([
+  ["stops", "systemctl stop davit-agent"],
+  ["restarts", "systemctl kill --signal=KILL davit-agent"],
+])("an agent that %s ends its pause without waiting for the timer", async (name, command) => {
+  await deploy(name, { ...on("n1"), healthcheck: { test: "redis-cli -e ping", ...QUICK } }, on("n2"));
+  const postpone = 'for a; do shift; case $a in --on-active=*) a=--on-active=1h;; esac; set -- "$@" "$a"; done';
+  await runBeforeProgram(lab, "n1", "systemd-run", "davit-unpause", postpone);
+  await runBeforeProgram(lab, "n1", "cp", "/paused/", "rm $0; sleep 60");
+  const exported = shop.run(`davit volume export ${name}_data > export.tar`);
+  await waitUntil("it is paused", 60_000, isFrozen);
+  await lab.on("n1", command);
+  await waitUntil("it goes on", 60_000, async () => !(await isFrozen()));
+  await lab.on("n1", "systemctl start davit-agent");
+  await exported;
+  await shop.untilHealthy("db", 1);
+  expect(await attempts()).toEqual(UNDISTURBED);
+});
+
+test.each(["n1", "n2"])("on %s, a program that is stopped in its pause can save its data", async (node) => {
+  await deploy(`saved${node}`, on(node));
+  const [{ containerId } = expect.fail()] = await shop.tasks("db");
+  const stop = `docker wait ${containerId} >/run/exit-code & docker stop -t 5 ${containerId}; wait`;
+  await runBeforeProgram(lab, node, "cp", "/paused/", `rm $0; ${stop}`);
+  await backUp();
+  expect(await lab.on(node, "cat /run/exit-code")).toBe("0");
+});
+
 test("if the agent dies in a pause that has caught the start of a command, the service goes on", async () => {
   await deploy("caught", on("n1"), on("n2"));
   const [{ containerId } = expect.fail()] = await shop.tasks("db");
   const commands = `seq 2000 | xargs -P 4 -I N docker exec ${containerId} true`;
   await lab.on("n1", `systemd-run --unit commands sh -c '${commands}'`);
-  // Docker answers no inspection once a pause has caught a command.
-  const dieIfCaught = `timeout 3 docker inspect ${containerId} >/dev/null || systemd-run sh -c 'systemctl kill -s KILL davit-agent; systemctl stop davit-agent commands' && sleep 1`;
+  const dieIfCaught = `sleep 2; pgrep -O 1 ^runc: && systemd-run sh -c 'systemctl kill -s KILL davit-agent; systemctl stop davit-agent commands' && sleep 1`;
   await runBeforeProgram(lab, "n1", "cp", "/paused/", dieIfCaught);
   await waitUntil("a pause catches a command", 200_000, async () => {
     await shop.run("davit volume export caught_data > export.tar");

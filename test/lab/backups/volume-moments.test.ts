@@ -8,7 +8,7 @@ import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { BINARY, type Cluster, joinNodes, startCluster, waitUntil } from "../harness/cluster.ts";
 import { pushProgram } from "../harness/images/talker-image.ts";
 import { testLab } from "../harness/lab.ts";
-import { runBeforeProgram } from "../harness/run-before.ts";
+import { IS_FROZEN, runBeforeProgram } from "../harness/run-before.ts";
 import { runOrThrow } from "../harness/run-command.ts";
 import { LabStack, type ServiceText } from "../harness/stack.ts";
 
@@ -27,7 +27,7 @@ beforeAll(async () => {
   await lab.on("n2", "apt-get -qq update && apt-get -qq install --no-install-recommends restic");
 });
 afterEach(async () => {
-  await lab.on("n1", "cd /usr/local/bin; rm -f cp docker restic sync /run/caught /run/go");
+  await lab.on("n1", "cd /usr/local/bin; rm -f cp systemctl restic sync /run/caught /run/go");
   await stack.remove();
 });
 afterAll(() => cluster.down());
@@ -42,6 +42,11 @@ function counter(fields: ServiceText = {}, node = "n1"): ServiceText {
     deploy: { placement },
     ...fields,
   };
+}
+
+function withoutContainer(): ServiceText {
+  const command = ["sh", "-c", "while sleep 0.01; do echo >> /data/a; echo >> /data/z; done"];
+  return counter({ image: undefined, entrypoint: undefined, command, "x-davit": { program: true } });
 }
 
 async function deploy(name: string, db = counter(), settings: object = { backup: BACKUP }): Promise<void> {
@@ -76,17 +81,19 @@ async function expectOneMoment(read: (file: string) => Promise<number> = countIn
 }
 
 async function pauseCount(node = "n1"): Promise<number> {
-  const filters = `--filter event=pause --filter label=davit.service=${stack.name}_db`;
-  return Number(await lab.on(node, `docker events --since 1 --until 0s ${filters} | wc -l`));
+  const log = await lab.on(node, "journalctl --unit davit-agent --output cat");
+  return log.split("\n").filter((line) => line.includes("container paused") && line.includes(`${stack.name}_db`))
+    .length;
 }
 
+const isFrozen = async () => (await lab.shell("n1", IS_FROZEN)).exitCode === 0;
 const runBefore = (program: string, text: string, script: string) => runBeforeProgram(lab, "n1", program, text, script);
 
 /** Starts a backup, and keeps it in its pause until n1 has the file /run/go. */
 async function catchPause(): Promise<void> {
   await runBefore("cp", "/paused/", "touch /run/caught; until test -e /run/go; do sleep 0.05; done");
   await Promise.all([lab.on("n1", "until test -e /run/caught; do sleep 0.05; done"), backUp("--detach")]);
-  expect(await lab.on("n1", "docker ps")).toContain("(Paused)");
+  expect(await isFrozen()).toBe(true);
 }
 
 async function expectBackupEndsWell(): Promise<void> {
@@ -166,13 +173,13 @@ test("a pause ends after 10 s, and a schedule does not repeat a futile one for e
   const hasGivenUp = async () => (await inspect()).backup?.warnings?.join().includes("once a week") === true;
   await waitUntil("a backup tries no pause", 180_000, hasGivenUp);
   expect(await pauseCount()).toBe(2);
-  expect(await lab.on("n1", "docker ps")).not.toContain("Paused");
+  expect(await isFrozen()).toBe(false);
 });
 
 test("a pause that runs out just before its copying ends is not repeated", async () => {
-  await deploy("late");
-  await runBefore("docker", "pause", '[ "$1" != pause ] || sleep 5');
-  await runBefore("cp", "/paused/", "while docker ps | grep -q Paused; do sleep 0.05; done");
+  await deploy("late", withoutContainer());
+  await runBefore("systemctl", "--signal=STOP", "sleep 5");
+  await runBefore("cp", "/paused/", `while ${IS_FROZEN}; do sleep 0.05; done`);
   expect(await backUp()).toContain("needs a pause of more than 10 s");
   expect([await kinds(), await pauseCount()]).toEqual([["live"], 1]);
 });
@@ -204,9 +211,16 @@ test("if the agent dies during the pause, the service goes on without it", async
   await expectBackupEndsWell();
 });
 
+test("a pause that another program has ended does not count as one moment", async () => {
+  await deploy("thawed");
+  await runBefore("cp", "/paused/", "rm $0; systemctl start --all 'davit-unpause-*.service'");
+  await backUp();
+  expect(await pauseCount()).toBe(2);
+  await expectOneMoment();
+});
+
 test("a program without a container is paused too, and goes on if the agent dies", async () => {
-  const command = ["sh", "-c", "while sleep 0.01; do echo >> /data/a; echo >> /data/z; done"];
-  await deploy("bare", counter({ image: undefined, entrypoint: undefined, command, "x-davit": { program: true } }));
+  await deploy("bare", withoutContainer());
   const untilItWrites = async (): Promise<void> => {
     const size = () => lab.on("n1", `stat -c %s ${dataPath()}/z`);
     const before = await size();
@@ -246,7 +260,7 @@ test("an update during the pause succeeds, and the backup follows it", async () 
   await deploy("updated");
   await catchPause();
   const update = deploy("updated", counter({ environment: { VERSION: "2" } }));
-  await lab.on("n1", "while docker ps | grep -q Paused; do sleep 0.05; done; touch /run/go");
+  await lab.on("n1", `while ${IS_FROZEN}; do sleep 0.05; done; touch /run/go`);
   await update;
   await expectBackupEndsWell();
 });
@@ -268,7 +282,7 @@ test("a second copy waits for the pause of a backup, and has the writes through 
   const paused = await countOf("n1", `cat ${dataPath()}/a`);
   await stack.deploy({ db }, ["--detach"], volumes(2));
   // The backup's pause lasts until its limit, while the copy asks for its own.
-  await lab.on("n1", "while docker ps | grep -q Paused; do sleep 0.05; done; touch /run/go");
+  await lab.on("n1", `while ${IS_FROZEN}; do sleep 0.05; done; touch /run/go`);
   await waitUntil("there is a second copy", 200_000, async () => (await inspect()).copy?.at !== undefined);
   await expectOneMoment((file) => countOf("n2", `cat ${dataPath()}/${file}`), paused);
   expect(cluster.coordinator.log).not.toContain("were running again");

@@ -15,3 +15,7 @@ export function runBeforeProgram(
   const path = `/usr/local/bin/${program}`;
   return lab.on(host, `${quoteArgv(["printf", "%s\\n", ...lines])} > ${path}; chmod +x ${path}`);
 }
+
+/** A command that succeeds while a container of its host is frozen, with either version of cgroups. */
+export const IS_FROZEN =
+  "grep -rqsx -e FROZEN -e FREEZING -e 1 --include=freezer.state --include=cgroup.freeze /sys/fs/cgroup";

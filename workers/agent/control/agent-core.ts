@@ -92,12 +92,12 @@ export class AgentCore implements SharedSessionState {
   readonly routes: RoutesStore;
   readonly runs: RunStore;
   readonly engineView: EngineView;
+  readonly pauses: Pauses;
   readonly lightSleep: LightSleep | undefined;
   readonly dataConfirmation: DataConfirmation;
   readonly #ports: AgentPorts;
   readonly #configs: ConfigStore;
   readonly #secrets: SecretStore;
-  readonly #pauses: Pauses;
   readonly #fence: TaskFence;
   readonly #reconciler: Reconciler;
   readonly #engineWatch: EngineWatch;
@@ -142,7 +142,7 @@ export class AgentCore implements SharedSessionState {
       confirmedBootMs: () => this.lease.confirmedBootMs,
     });
     this.lightSleep = ports.freezer && this.#createLightSleep(ports.freezer);
-    this.#pauses = new Pauses(ports.clock, (remainingMs) => this.sendFrame({ type: "pause", remainingMs }));
+    this.pauses = new Pauses(ports.clock, ports.log, (remainingMs) => this.sendFrame({ type: "pause", remainingMs }));
     this.#reconciler = this.#createReconciler(ports, identity);
     this.#outage = this.#createOutage(ports);
     this.#conditions = this.#createConditionMonitor(ports);
@@ -167,7 +167,7 @@ export class AgentCore implements SharedSessionState {
   #createReconciler(ports: AgentPorts, identity: AgentIdentity): Reconciler {
     const probes = this.lightSleep?.guardProbes(ports.probes) ?? ports.probes;
     const portWatcher = new PortWatcher(ports.sockets, ports.clock, () => this.#reconciler.wake());
-    const prober = new Prober(probes, portWatcher, ports.clock, () => this.#reconciler.wake(), this.#pauses);
+    const prober = new Prober(probes, portWatcher, ports.clock, () => this.#reconciler.wake(), this.pauses);
     return new Reconciler({
       ...ports,
       ...identity,
@@ -176,7 +176,7 @@ export class AgentCore implements SharedSessionState {
       runs: this.runs,
       prober,
       portWatcher,
-      pauses: this.#pauses,
+      pauses: this.pauses,
       configs: this.#configs,
       secrets: this.#secrets,
       configSource: () => this.#configFetcher(),
@@ -316,13 +316,13 @@ export class AgentCore implements SharedSessionState {
   #createEngineListener(): EngineListener {
     return {
       resume: (wasUnavailable) => {
-        if (wasUnavailable) this.#pauses.recordContainers(this.engineView.containers);
+        if (wasUnavailable) this.pauses.recordContainers(this.engineView.containers);
         // After a restart, Docker may have recreated its own firewall rules in front of davit's.
         if (wasUnavailable) this.#network.recheck();
         this.#reconciler.resume();
         this.#outage.recordRecovery();
       },
-      onEvent: (event) => this.#pauses.recordEvent(event),
+      onEvent: (event) => this.pauses.recordEvent(event),
       onFailure: (error) => this.#outage.recordFailure(error),
       pause: () => this.#reconciler.pause(),
       wake: () => this.#reconciler.wake(),
@@ -430,7 +430,7 @@ export class AgentCore implements SharedSessionState {
   }
 
   onClusterPause(remainingMs: number): void {
-    this.#pauses.recordClusterPause(remainingMs);
+    this.pauses.recordClusterPause(remainingMs);
   }
 
   onKeptImages(images: readonly string[]): void {

@@ -13,7 +13,7 @@ import { readProgramOutput } from "#workers/agent/volumes/base/program.ts";
 import { withMoment } from "#workers/agent/volumes/moment/capture.ts";
 import { heldViewOf } from "#workers/agent/volumes/moment/held-moments.ts";
 import { createWorkFolder, removeLeftoverCopies } from "#workers/agent/volumes/moment/work-folder.ts";
-import { LocalNode, localTransports } from "../local-node.ts";
+import { LocalNode, localTransports, PAUSE_DEPS } from "../local-node.ts";
 import { CHANGES, DESCRIBE_CONTENTS, FILL } from "../sample-files.ts";
 
 const host = new LocalNode("n1");
@@ -30,6 +30,7 @@ const context: OperationContext = {
   volumes: { ...host.volumes, containersUsing: async () => (onQuestion(++questions), host.users) },
   clock: createSystemClock(),
   clusterId: "c",
+  ...PAUSE_DEPS,
   stateDir: `${host.root}/state`,
   runtimeDir: `${host.root}/run`,
   input: (async function* () {})(),

@@ -8,6 +8,7 @@ import { createResticClient, type ResticClient } from "#coordinator/volumes/clie
 import { createLegacyRestic } from "#coordinator/volumes/legacy/restic-runner.ts";
 import type { EngineVolume, EngineVolumes, MountingContainer } from "#ports/engine-volumes.ts";
 import { createSystemClock } from "#system/clock.ts";
+import { PAUSE_DEPS } from "#test/agent/volumes/local-node.ts";
 import { runCaptured } from "#workers/agent/volumes/backup/backup-host.ts";
 import { createBackupOperations } from "#workers/agent/volumes/backup/operations.ts";
 import type { OperationContext } from "#workers/agent/volumes/base/operation.ts";
@@ -35,6 +36,7 @@ export function localContext(host: LocalNode, users: readonly MountingContainer[
     volumes: folderVolumes(`${host.root}/volumes`, users, driverOpts),
     clock: createSystemClock(),
     clusterId: "c",
+    ...PAUSE_DEPS,
     stateDir: `${host.root}/state`,
     runtimeDir: host.root,
     input: (async function* () {})(),

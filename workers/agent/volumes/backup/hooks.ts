@@ -14,7 +14,7 @@ const CANCEL_GRACE_MS = 60_000;
 const MAX_OUTPUT_CHARS = 300;
 /** How long a starting command keeps its container from being paused. A pause does not harm a command that runs. */
 const COMMAND_START_MS = 5_000;
-/** How long davit waits for a paused container. The pause of a second copy lasts at most 10 s. */
+/** How long davit waits for a container that another program has paused, such as `docker commit`. */
 const PAUSE_WAIT_MS = 15_000;
 const PAUSE_POLL_MS = 250;
 

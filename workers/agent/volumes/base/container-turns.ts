@@ -1,5 +1,4 @@
-// Lets pauses and the starts of commands take turns in a container. Docker refuses a command in a paused container, and
-// may hang if it pauses a container while a command starts there.
+// Lets pauses and the starts of commands take turns in a container. Docker refuses a command in a paused container.
 
 import type { Clock } from "#ports/clock.ts";
 

@@ -21,10 +21,20 @@ export interface TrialRunner {
   startServices(request: StartRequest): Promise<readonly TrialStart[]>;
 }
 
+/** Keeps the health checks that fail during a pause from counting. */
+export interface PauseRecords {
+  /** Returns a function that records the end. Calls `endEarly` if a container gets a signal, which it must handle. */
+  begin(containers: readonly { readonly id: string; readonly name: string }[], endEarly: () => void): () => void;
+  isFrozen(containerId: string): boolean;
+}
+
 export type VolumeOperationDeps = {
   readonly volumes: EngineVolumes;
   readonly clock: Clock;
   readonly clusterId: string;
+  readonly pauses: PauseRecords;
+  /** Returns the main process of a container, or 0 if it does not run. */
+  readonly pidOf: (containerId: string) => Promise<number>;
   /** The agent's directory on disk. */
   readonly stateDir: string;
   /** The agent's directory on tmpfs. */

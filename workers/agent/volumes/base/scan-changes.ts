@@ -41,7 +41,9 @@ export const scanChanges: VolumeOperation<"scanChanges"> = async (context, reque
   const { volume, isFinal: isVolumeIdle, folderIds } = request;
   const path = await dataPathOf(context, volume);
   const writers = isVolumeIdle
-    ? (await activeContainersOf(context.volumes, volume)).filter(({ state }) => state !== "paused")
+    ? (await activeContainersOf(context.volumes, volume)).filter(
+        ({ id, state }) => state !== "paused" && !context.pauses.isFrozen(id),
+      )
     : [];
   if (writers.length > 0)
     throw new DavitError(

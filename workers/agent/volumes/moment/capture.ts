@@ -118,14 +118,14 @@ async function copyAtOneMoment(
     await copyInTime(attempt, prepared, "trial");
     for (const { workDir } of volumes) await removeFolder(`${workDir}/trial`);
     const names = volumes.map(({ name }) => name);
-    const paused = await pause(clock, () => writersOf(attempt, names), MAX_PAUSE_MS).catch(interrupt);
+    const paused = await pause(attempt, () => writersOf(attempt, names), MAX_PAUSE_MS).catch(interrupt);
     const atMs = clock.nowMs();
     const [copying] = await Promise.allSettled([copyInTime(attempt, prepared, "paused")]);
     const { wasUnbroken, durationMs } = await paused.end();
     effort.pauseMs = durationMs;
     if (copying.status === "rejected") throw copying.reason;
     const { copied, change } = copying.value;
-    // The pause's limit includes the time that Docker takes to begin it, so it runs out before that of the copying.
+    // The pause's limit includes the time to begin it, so it runs out before that of the copying.
     if (!wasUnbroken && (durationMs ?? 0) >= MAX_PAUSE_MS) throw new DavitError("timeout", PAUSE_TOO_LONG);
     if (!wasUnbroken) throw new InterruptionError("a container was started or stopped during the pause");
     if (change !== undefined)
