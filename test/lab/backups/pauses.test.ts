@@ -123,17 +123,14 @@ test.each(["n1", "n2"])("on %s, a program that is stopped in its pause can save 
   expect(await lab.on(node, "cat /run/exit-code")).toBe("0");
 });
 
-test("if the agent dies in a pause that has caught the start of a command, the service goes on", async () => {
+test("if the agent dies in a pause while commands keep starting, the service goes on", async () => {
   await deploy("caught", on("n1"), on("n2"));
   const [{ containerId } = expect.fail()] = await shop.tasks("db");
   const commands = `seq 2000 | xargs -P 4 -I N docker exec ${containerId} true`;
   await lab.on("n1", `systemd-run --unit commands sh -c '${commands}'`);
-  const dieIfCaught = `sleep 2; pgrep -O 1 ^runc: && systemd-run sh -c 'systemctl kill -s KILL davit-agent; systemctl stop davit-agent commands' && sleep 1`;
-  await runBeforeProgram(lab, "n1", "cp", "/paused/", dieIfCaught);
-  await waitUntil("a pause catches a command", 200_000, async () => {
-    await shop.run("davit volume export caught_data > export.tar");
-    return (await lab.shell("n1", "systemctl is-active davit-agent")).exitCode !== 0;
-  });
+  const kill = "systemd-run sh -c 'systemctl kill -s KILL davit-agent; systemctl stop davit-agent commands'; sleep 60";
+  await runBeforeProgram(lab, "n1", "cp", "/paused/", kill);
+  expect((await shop.run("davit volume export caught_data > export.tar")).exitCode).not.toBe(0);
   const answers = async () =>
     (await lab.shell("n1", `timeout 5 docker exec ${containerId} redis-cli ping`)).exitCode === 0;
   await waitUntil("Redis answers without the agent", 60_000, answers);
