@@ -155,7 +155,7 @@ test("the way back loses no request and no data, and replaces only functions", {
   await underLoad("way back", async () => {
     await run(laptop, "standby rm n2");
     const back = await laptop.davit(["upgrade", "--back", "--yes"], { env: { HOME: oldLaptop.home } });
-    expect(back).toMatchObject({ exitCode: 0, stderr: expect.stringContaining("fn-visits_visits keeps the newer") });
+    expect(back).toMatchObject({ exitCode: 0, stderr: expect.not.stringContaining("keeps the newer runtime") });
     await run(oldLaptop, "standby add n2");
     await expectSettledAt(oldLaptop, LAST_RELEASE);
   });

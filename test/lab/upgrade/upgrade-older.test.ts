@@ -8,7 +8,7 @@ import { containers, deployShop, lab, must, startOld, takeDown, versions } from 
 
 afterAll(takeDown);
 
-test.each(["0.1.0", "0.2.0", "0.3.0"] as const)(
+test.each(["0.1.0", "0.2.0", "0.3.0", "0.4.0"] as const)(
   "a host with version %s is upgraded and downgraded again without a restarted container",
   async (version) => {
     const old = await buildOldVersion(version);
