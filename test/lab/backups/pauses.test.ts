@@ -6,7 +6,7 @@ import { pushImages } from "../apps/images.ts";
 import { type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { ProjectFolder } from "../harness/project-folder.ts";
-import { IS_FROZEN, runBeforeProgram } from "../harness/run-before.ts";
+import { IS_FROZEN, runBeforeProgram, runOnceBeforeProgram } from "../harness/run-before.ts";
 import type { ServiceText } from "../harness/stack.ts";
 
 const lab = testLab();
@@ -55,7 +55,7 @@ test.each([
   ["n2", "n1"],
 ])("a long pause on %s restarts neither an image with a check nor its caller on %s", async (node, other) => {
   await deploy(`long${node}`, on(node), on(other));
-  await runBeforeProgram(lab, node, "cp", "/paused/", "rm $0; sleep 7");
+  await runOnceBeforeProgram(lab, node, "cp", "/paused/", "sleep 7");
   expect(await backUp()).toContain("with a pause");
   await shop.must(`davit volume export ${shop.name}_data > export.tar`);
   expect(await lab.on(node, "docker ps")).not.toContain("unhealthy");
@@ -66,14 +66,14 @@ test.each([
 
 test("a long pause does not restart a service with a quick check in its Compose file", async () => {
   await deploy("quick", { ...on("n1"), healthcheck: { test: "redis-cli -e ping", ...QUICK } });
-  await runBeforeProgram(lab, "n1", "cp", "/paused/", "rm $0; sleep 6");
+  await runOnceBeforeProgram(lab, "n1", "cp", "/paused/", "sleep 6");
   expect(await backUp()).toContain("with a pause");
   expect(await attempts()).toEqual(UNDISTURBED);
 });
 
 test("davit exec waits for the pause of a backup", async () => {
   await deploy("exec", on("n1"));
-  await runBeforeProgram(lab, "n1", "cp", "/paused/", "rm $0; sleep 3");
+  await runOnceBeforeProgram(lab, "n1", "cp", "/paused/", "sleep 3");
   const backup = backUp();
   await waitUntil("it is paused", 60_000, isFrozen);
   expect(await shop.must("davit exec exec_db redis-cli ping")).toBe("PONG");
@@ -91,7 +91,7 @@ test("a program that breaks after its pause is restarted", async () => {
   await deploy("broken", { ...on("n1"), healthcheck: { interval: "10s" } });
   const [{ containerId } = expect.fail()] = await shop.tasks("db");
   const pid = await lab.on("n1", `docker inspect --format '{{.State.Pid}}' ${containerId}`);
-  await runBeforeProgram(lab, "n1", "cp", "/paused/", `rm $0 /proc/${pid}/root/usr/bin/redis-cli`);
+  await runOnceBeforeProgram(lab, "n1", "cp", "/paused/", `rm /proc/${pid}/root/usr/bin/redis-cli`);
   await backUp();
   await waitUntil("it is restarted", 120_000, async () => (await shop.tasks("db"))[0]?.attempt === 2);
 });
@@ -103,7 +103,7 @@ test.each([
   await deploy(name, { ...on("n1"), healthcheck: { test: "redis-cli -e ping", ...QUICK } }, on("n2"));
   const postpone = 'for a; do shift; case $a in --on-active=*) a=--on-active=1h;; esac; set -- "$@" "$a"; done';
   await runBeforeProgram(lab, "n1", "systemd-run", "davit-unpause", postpone);
-  await runBeforeProgram(lab, "n1", "cp", "/paused/", "rm $0; sleep 60");
+  await runOnceBeforeProgram(lab, "n1", "cp", "/paused/", "sleep 60");
   const exported = shop.run(`davit volume export ${name}_data > export.tar`);
   await waitUntil("it is paused", 60_000, isFrozen);
   await lab.on("n1", command);
@@ -118,7 +118,7 @@ test.each(["n1", "n2"])("on %s, a program that is stopped in its pause can save 
   await deploy(`saved${node}`, on(node));
   const [{ containerId } = expect.fail()] = await shop.tasks("db");
   const stop = `docker wait ${containerId} >/run/exit-code & docker stop -t 5 ${containerId}; wait`;
-  await runBeforeProgram(lab, node, "cp", "/paused/", `rm $0; ${stop}`);
+  await runOnceBeforeProgram(lab, node, "cp", "/paused/", stop);
   await backUp();
   expect(await lab.on(node, "cat /run/exit-code")).toBe("0");
 });

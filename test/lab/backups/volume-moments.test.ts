@@ -8,7 +8,7 @@ import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { BINARY, type Cluster, joinNodes, startCluster, waitUntil } from "../harness/cluster.ts";
 import { pushProgram } from "../harness/images/talker-image.ts";
 import { testLab } from "../harness/lab.ts";
-import { IS_FROZEN, runBeforeProgram } from "../harness/run-before.ts";
+import { IS_FROZEN, runBeforeProgram, runOnceBeforeProgram } from "../harness/run-before.ts";
 import { runOrThrow } from "../harness/run-command.ts";
 import { LabStack, type ServiceText } from "../harness/stack.ts";
 
@@ -213,7 +213,8 @@ test("if the agent dies during the pause, the service goes on without it", async
 
 test("a pause that another program has ended does not count as one moment", async () => {
   await deploy("thawed");
-  await runBefore("cp", "/paused/", "rm $0; systemctl start --all 'davit-unpause-*.service'");
+  const thaw = `systemctl start --all 'davit-unpause-*.service'; while ${IS_FROZEN}; do sleep 0.05; done`;
+  await runOnceBeforeProgram(lab, "n1", "cp", "/paused/", thaw);
   await backUp();
   expect(await pauseCount()).toBe(2);
   await expectOneMoment();
