@@ -48,15 +48,20 @@ export class OneOffTemplates {
     return id;
   }
 
-  /** Removes a template and returns it. Throws `not_found`. */
-  take(id: string, serviceName: string): OneOffTemplate {
-    const { template, release } = this.#byId.get(id) ?? {};
+  /** Throws `not_found`. */
+  get(id: string, serviceName: string): OneOffTemplate {
+    const template = this.#byId.get(id)?.template;
     if (template?.stack.services[0]?.name !== serviceName)
       throw new DavitError("not_found", `the coordinator no longer has the specification of ${serviceName}`, {
         hint: "run the command again",
       });
-    this.#byId.delete(id);
-    release?.();
     return template;
+  }
+
+  /** Uses a template up. Throws `not_found`. */
+  consume(id: string, serviceName: string): void {
+    this.get(id, serviceName);
+    this.#byId.get(id)?.release();
+    this.#byId.delete(id);
   }
 }

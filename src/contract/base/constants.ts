@@ -93,7 +93,7 @@ export type ErrorKind =
   | "no_space_for_both"
   /** No other node can take a volume and run its services. */
   | "no_suitable_node"
-  /** The change would add a replica on the directory of a database server. */
+  /** A replica or a one-off container would be a second server on the directory of a database. */
   | "shared_database"
   /** A backup was refused, because a new or empty volume could displace earlier backups. */
   | "backup_refused"

@@ -35,6 +35,7 @@ export const runOneOff = endpoint("GET /v1/services/{ref}/run", {
     rows: integerParam("height of the terminal"),
     user: z.exactOptional(z.string().max(255)),
     workdir: z.exactOptional(z.string().max(4_096)),
+    allowSharedDatabase: booleanParam("run the service's command even on the directory of its running database server"),
   }),
   sends: "socket",
 });

@@ -88,6 +88,9 @@ test("a second server on a database's files needs consent, and is a problem whil
   await deploy("scaled", { db: POSTGRES, maria, kv });
   for (const name of ["db", "maria", "kv"])
     expect(await project.run(`davit scale ${name}=2 --detach`), name).toMatchObject({ exitCode: 4 });
+  for (const name of ["db", "maria", "kv"])
+    expect((await project.run(`davit run ${name}`)).stderr, name).toMatch(/a second time.*--yes/s);
+  expect(await project.must("davit run db psql -h db -U app -Atc 'select 1'")).toBe("1");
   project.write("compose.override.yaml", { services: { db: { deploy: { replicas: 2 } } } });
   expect((await project.run("davit deploy")).stderr).toMatch(/PostgreSQL.*--yes/s);
   expect(await project.tasks("db")).toHaveLength(1);

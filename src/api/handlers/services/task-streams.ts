@@ -6,7 +6,7 @@ import type * as contract from "#contract/services/task-streams.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { resolveService, resolveTask } from "#core/commands/base/resolve.ts";
-import { createOneOff, createOneOffFromTemplate } from "#core/commands/stacks/one-off.ts";
+import { createOneOff, createOneOffFromTemplate, runsOwnCommand } from "#core/commands/stacks/one-off.ts";
 import { isProgram } from "#core/model/services/program.ts";
 import type { HostStreamExit } from "#core/protocol/agent-api.ts";
 import { encodeExecError, encodeExecFrame, EXEC_FRAME, type ExecFrame } from "#core/protocol/exec-frames.ts";
@@ -18,6 +18,7 @@ import { taskView } from "../../views/base/task-views.ts";
 import { encryptSecrets } from "../access/secrets.ts";
 import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
 import { openOneOff } from "./one-off.ts";
+import { checkOneOffDatabases } from "./shared-databases.ts";
 
 export function taskStreamHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -76,7 +77,7 @@ function oneOffHandlers(deps: ApiDependencies) {
       return { id: templates.add(actor, template) };
     },
     "GET /v1/services/{ref}/run": async ({ params: { ref }, query, actor, c }) => {
-      const template = query.template === undefined ? undefined : templates.take(query.template, ref);
+      const template = query.template === undefined ? undefined : templates.get(query.template, ref);
       const { name, stack } =
         template === undefined ? resolveService(backend.world().state, ref) : { name: ref, stack: template.stack.name };
       requireStackAccess(deps, actor, "service.run", stack);
@@ -91,6 +92,9 @@ function oneOffHandlers(deps: ApiDependencies) {
         tty: query.tty ?? false,
       };
       const create = template === undefined ? createOneOff(name, options) : createOneOffFromTemplate(template, options);
+      // After this refusal, the user may agree and send the same template again.
+      if (runsOwnCommand(options)) await checkOneOffDatabases(backend, create, query);
+      if (query.template !== undefined) templates.consume(query.template, ref);
       return await bridgeExec({ deps, actor, c, node: undefined }, () =>
         openOneOff(deps, actor, name, create, { cols, rows }),
       );

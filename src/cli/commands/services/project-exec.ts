@@ -8,6 +8,7 @@ import type { CliContext } from "../../base/context.ts";
 import { booleanFlag, repeatableFlag } from "../../base/flags.ts";
 import { parseVariables } from "../../base/labels.ts";
 import { variadicRefArgument } from "../../base/refs.ts";
+import { createDatabaseConsent } from "../../operations/deploy/shared-database.ts";
 import { COMPOSE_FLAGS } from "../../operations/load/compose-files.ts";
 import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
 import { confirmFolderStack } from "../../operations/project/other-project.ts";
@@ -119,7 +120,10 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
     if (found === undefined) return;
     const { name: service, ...source } = found;
     const client = await this.client();
-    const stream = await client.runOneOff(service, { ...query, ...source }, `cannot run a container of ${service}`);
+    const withConsent = createDatabaseConsent(this, flags.yes, "the container");
+    const stream = await withConsent((consent) =>
+      client.runOneOff(service, { ...query, ...source, ...consent }, `cannot run a container of ${service}`),
+    );
     // Switch the terminal to raw mode only after the start, so that Ctrl-C still works while the image is pulled.
     stream.onOutput((streamName, bytes) => this.terminal.write(streamName, bytes));
     await Promise.race([stream.started, stream.exited]);

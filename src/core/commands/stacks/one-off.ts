@@ -27,6 +27,11 @@ export type OneOffOptions = Pick<ContainerSpec, "command" | "entrypoint" | "user
   readonly tty: boolean;
 };
 
+/** Whether the container does just what the service's tasks do. A variable may choose another folder or another task. */
+export function runsOwnCommand({ command, entrypoint, env }: OneOffOptions): boolean {
+  return command === undefined && entrypoint === undefined && Object.keys(env).length === 0;
+}
+
 /**
  * A stack that contains one service, as defined in the Compose file. That definition may differ from the deployed
  * service.

@@ -85,6 +85,18 @@ export function dataWithMoreWriters(before: State, after: State): readonly Commo
   });
 }
 
+/** Returns the places of a running service that its one-off container mounts too. */
+export function dataSharedWithOneOff(state: State, oneOff: Service): readonly CommonData[] {
+  const keys = commonPlacesOf(state, specOf(state, oneOff)).map(placeKeyOf);
+  return commonDataOf(state).filter(
+    ({ service, place, tasks }) =>
+      service.id === oneOff.oneOffSourceId &&
+      service.mode.kind === "replicated" &&
+      keys.includes(placeKeyOf(place)) &&
+      tasks.some(({ id }) => state.taskStatus.get(id)?.state === "running"),
+  );
+}
+
 /** Returns words such as "the PostgreSQL data in volume shop_db", or undefined if the place has no database. */
 export function describeDatabase({ spec, place, nodeIds }: CommonData, lookup: DatabaseLookup): string | undefined {
   const { env, hostname = "" } = spec.template.container;

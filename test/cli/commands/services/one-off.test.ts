@@ -99,6 +99,56 @@ describe("davit run", () => {
     });
   });
 
+  describe("for a running database", () => {
+    async function shopWithDatabase() {
+      const parts = await shop();
+      parts.backend.databaseIn = () => ({ server: "PostgreSQL", isNested: false });
+      parts.backend.taskStreamOf = () => echoStream();
+      const cwd = mkdtempSync(join(tmpdir(), "davit-run-"));
+      onTestFinished(() => rmSync(cwd, { recursive: true }));
+      const writeFile = (volume: string): void =>
+        writeFileSync(
+          join(cwd, "compose.yaml"),
+          `services: { db: { image: db:v1, volumes: ["${volume}:/data"] } }\nvolumes: { ${volume}: {} }`,
+        );
+      writeFile("data");
+      const expectToRun = async (line: string, options: HarnessOptions = {}): Promise<void> => {
+        const done = parts.cli({ cwd, stdin: "", ...options }).run("run", ...line.split(" "));
+        parts.prepare(await parts.plannedTask());
+        expect(await done).toBe(0);
+      };
+      return { ...parts, cwd, writeFile, expectToRun };
+    }
+
+    test.each(["db", "shop_db"])("`davit run %s` without a command starts no second server unasked", async (name) => {
+      const { cli, cwd, oneOffs, expectToRun } = await shopWithDatabase();
+      const script = cli({ cwd });
+      expect(await script.run("run", name)).toBe(4);
+      expect(script.screen).toMatch(/shop_db a second time on the PostgreSQL data.*--yes/s);
+      expect(await cli({ cwd, isTerminal: true, answers: ["n"] }).run("run", "-T", name)).toBe(4);
+      expect(oneOffs()).toEqual([]);
+      await expectToRun(`--yes ${name}`);
+    });
+
+    test.each(["db pg_dump", "--entrypoint sh db", "-e PGDATA=/tmp/db db", "shop_web"])(
+      "`davit run %s` needs no consent",
+      async (line) => await (await shopWithDatabase()).expectToRun(line),
+    );
+
+    test("a second server on another volume needs no consent", async () => {
+      const { writeFile, expectToRun } = await shopWithDatabase();
+      writeFile("other");
+      await expectToRun("db");
+    });
+
+    test("the server needs no consent once its service is stopped", async () => {
+      const { cli, backend, expectToRun } = await shopWithDatabase();
+      await cli().run("scale", "shop_db=0", "--detach");
+      backend.run(60_000);
+      await expectToRun("db");
+    });
+  });
+
   test("`davit run` starts its container on the node with the volume's data, and fails while that node is lost", async () => {
     const { model, cli, oneOffs, plannedTask, backend } = await shop();
     const home =
