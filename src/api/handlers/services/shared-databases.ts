@@ -37,7 +37,7 @@ export function checkOneOffDatabases(backend: Backend, create: Command<Service>,
   return refuseDanger(backend, create, consent, {
     findShared: (_before, after, oneOff) => dataSharedWithOneOff(after, oneOff),
     describeTasks: ({ service }) => `${service.name} a second time`,
-    hint: "without a command, davit run starts the service's own. Name a command, or reach the running server with davit exec. If both can share these files, use davit run --yes, or the API with allowSharedDatabase=true",
+    hint: "this command starts the server. Name a client instead, or reach the running server with davit exec. If both can share these files, use davit run --yes, or the API with allowSharedDatabase=true",
   });
 }
 

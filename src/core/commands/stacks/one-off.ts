@@ -13,6 +13,7 @@ import type { Service } from "../../model/records.ts";
 import { oneOffName } from "../../model/services/one-off-name.ts";
 import { isProgram } from "../../model/services/program.ts";
 import type { Constraint, ContainerSpec, ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
+import { isDatabaseServer } from "../../model/volumes/database-files.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { type Command, type CommandOutcome, standardEvent } from "../base/command.ts";
@@ -27,9 +28,10 @@ export type OneOffOptions = Pick<ContainerSpec, "command" | "entrypoint" | "user
   readonly tty: boolean;
 };
 
-/** Whether the container does just what the service's tasks do. A variable may choose another folder or another task. */
+/** Whether the container may start the service's own server. An argument or a variable may choose another folder. */
 export function runsOwnCommand({ command, entrypoint, env }: OneOffOptions): boolean {
-  return command === undefined && entrypoint === undefined && Object.keys(env).length === 0;
+  const startsServer = command === undefined || (command.length === 1 && isDatabaseServer(command[0] ?? ""));
+  return startsServer && entrypoint === undefined && Object.keys(env).length === 0;
 }
 
 /**

@@ -28,3 +28,10 @@ export function databaseServerOf(names: readonly string[]): string | undefined {
   const rest = names.filter((name) => !REDIS_OTHER.test(name));
   return server ?? (rest.length > 0 && rest.every((name) => REDIS_DATA.test(name)) ? "Redis" : undefined);
 }
+
+const SERVER_PROGRAM =
+  /(^|\/)(postgres|mariadbd|mysqld|mongod|etcd|redis-server|valkey-server|elasticsearch|opensearch)$/;
+
+export function isDatabaseServer(program: string): boolean {
+  return SERVER_PROGRAM.test(program);
+}

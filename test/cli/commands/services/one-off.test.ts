@@ -120,17 +120,17 @@ describe("davit run", () => {
       return { ...parts, cwd, writeFile, expectToRun };
     }
 
-    test.each(["db", "shop_db"])("`davit run %s` without a command starts no second server unasked", async (name) => {
+    test.each(["db", "shop_db", "db postgres"])("`davit run %s` starts no second server unasked", async (name) => {
       const { cli, cwd, oneOffs, expectToRun } = await shopWithDatabase();
       const script = cli({ cwd });
-      expect(await script.run("run", name)).toBe(4);
+      expect(await script.run("run", ...name.split(" "))).toBe(4);
       expect(script.screen).toMatch(/shop_db a second time on the PostgreSQL data.*--yes/s);
-      expect(await cli({ cwd, isTerminal: true, answers: ["n"] }).run("run", "-T", name)).toBe(4);
+      expect(await cli({ cwd, isTerminal: true, answers: ["n"] }).run("run", "-T", ...name.split(" "))).toBe(4);
       expect(oneOffs()).toEqual([]);
       await expectToRun(`--yes ${name}`);
     });
 
-    test.each(["db pg_dump", "--entrypoint sh db", "-e PGDATA=/tmp/db db", "shop_web"])(
+    test.each(["db pg_dump", "db postgres --version", "--entrypoint sh db", "-e PGDATA=/tmp/db db", "shop_web"])(
       "`davit run %s` needs no consent",
       async (line) => await (await shopWithDatabase()).expectToRun(line),
     );
