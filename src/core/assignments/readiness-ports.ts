@@ -9,6 +9,12 @@ import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/service
 import { chosenOrderOf } from "../model/services/update-policy.ts";
 import { type State, versionKey } from "../model/world.ts";
 
+/**
+ * Redis and others listen before they open their files, and exit within milliseconds if they cannot. Only a version's
+ * first tasks wait for that: requests may be waiting for later ones, and an update has its monitor period.
+ */
+const FIRST_LISTEN_MS = 300;
+
 /** Returns the version whose routes lead to a task: its service's current one. A change of routes replaces no task. */
 export function routedVersionOf(state: State, { serviceId, specVersion }: Task): ServiceVersion | undefined {
   return state.serviceVersion.get(versionKey(serviceId, state.service.get(serviceId)?.version ?? specVersion));
@@ -19,7 +25,7 @@ export function portFieldsOf(
   state: State,
   task: Task,
   version: ServiceVersion,
-): Pick<TaskAssignment, "awaits" | "isWorker" | "watchedPorts" | "requiredPorts" | "watchesExposedPorts"> {
+): Pick<TaskAssignment, "awaits" | "listenMs" | "isWorker" | "watchedPorts" | "requiredPorts" | "watchesExposedPorts"> {
   const routed = routedVersionOf(state, task) ?? version;
   const withRoutes = { ...version.spec, ingress: routed.spec.ingress ?? [] };
   const spec = routed.templateHash === version.templateHash ? withRoutes : version.spec;
@@ -28,8 +34,10 @@ export function portFieldsOf(
   const ownPorts = portsOf(spec);
   const watchedPorts = sortedPorts([...ownPorts, ...portsOf(withRoutes)]);
   const requiredPorts = (task.requiredPorts ?? []).filter((port) => ownPorts.includes(port));
+  const isFirstTask = !version.stable && task.startCause !== "update" && !isServerlessFunction(spec.template.container);
   return {
     ...(awaits === undefined ? {} : { awaits }),
+    ...(awaits !== undefined && isFirstTask && { listenMs: FIRST_LISTEN_MS }),
     ...(task.isWorker && awaitsOnlyImagePorts(spec) && { isWorker: true }),
     ...(watchedPorts.length === 0 ? {} : { watchedPorts }),
     ...(watchedPorts.length === 0 &&

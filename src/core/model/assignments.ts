@@ -67,6 +67,8 @@ export type TaskAssignment = {
    * running for `settleMs`.
    */
   readonly awaits?: ReadinessPorts;
+  /** With `awaits`: the task is ready only if it still runs this long after it began to listen. */
+  readonly listenMs?: number;
   /** The agent reports whether the task listens on these TCP ports, for as long as it runs. */
   readonly watchedPorts?: readonly number[];
   /** `awaits` applies only after the task has listened in an earlier attempt. */

@@ -77,6 +77,22 @@ describe("readiness from a container's listening sockets", () => {
     },
   );
 
+  test("a new service's task is ready once it has listened for 0.3 s", async () => {
+    const world = await started({ ...awaitingPorts(), listenMs: 300 }, "any:80");
+    await world.clock.advance(290);
+    expect(world.status(1)?.healthy).toBeUndefined();
+    await world.clock.advance(30);
+    expect(world.status(1)).toMatchObject({ healthy: true, reason: "" });
+  });
+
+  test("a program that listens and exits at once is never healthy, even if Docker reports the exit late", async () => {
+    const world = await started({ ...awaitingPorts(), listenMs: 300 }, "any:80");
+    await world.clock.advance(50);
+    world.engine.exitWithoutEvent("c1", 1);
+    await world.clock.advance(400);
+    expect(world.status(1)).not.toMatchObject({ healthy: true });
+  });
+
   test("a task that listens on only some of its ports is ready after 10 s, without a warning", async () => {
     const world = await started(awaitingPorts({ called: [80, 443] }), "any:80");
     await world.clock.advance(9_000);

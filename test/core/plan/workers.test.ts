@@ -87,6 +87,20 @@ test.each([0, 1])("a service whose task has listened is a server at its next upd
   expect(deploysWorker(world, { ...WORKER, image: "web:v2" })).toBe(false);
 });
 
+test("only the first tasks of a service must keep running after they have begun to listen", () => {
+  const world = cluster();
+  const listenTimes = () =>
+    world.live("app").map((task) => [task.specVersion, taskAssignment(world.state, task).listenMs]);
+  world.deploy("app", ONE, templateOf({}));
+  world.plan();
+  expect(listenTimes()).toEqual([[1, 300]]);
+  world.run(20_000);
+  expect(listenTimes()).toEqual([[1, undefined]]);
+  world.deploy("app", ONE, templateOf({ image: "web:v2" }));
+  world.planUntilIdle();
+  expect(listenTimes()).toContainEqual([2, undefined]);
+});
+
 test("a service stays a server while its agent is too old to report listeners", () => {
   const world = cluster();
   deploysWorker(world, {});

@@ -90,6 +90,7 @@ test("a second server on a database's files needs consent, and is a problem whil
     expect(await project.run(`davit scale ${name}=2 --detach`), name).toMatchObject({ exitCode: 4 });
   for (const name of ["db", "maria", "kv"])
     expect((await project.run(`davit run ${name}`)).stderr, name).toMatch(/a second time.*--yes/s);
+  expect((await project.run("davit run db postgres")).stderr).toMatch(/a second time.*--yes/s);
   expect(await project.must("davit run db psql -h db -U app -Atc 'select 1'")).toBe("1");
   project.write("compose.override.yaml", { services: { db: { deploy: { replicas: 2 } } } });
   expect((await project.run("davit deploy")).stderr).toMatch(/PostgreSQL.*--yes/s);
@@ -178,4 +179,20 @@ test("the removal of a drained node first names the data that is still there", a
   expect(await project.must("davit node rm n2 2>&1")).toMatch(
     /data is there: drained_app \(drained_data\).*removed n2/s,
   );
+});
+
+test("a first deployment fails if Redis listens and then cannot write to its folder", async () => {
+  const kv = {
+    image: imageOf("redis"),
+    command: "redis-server --appendonly yes",
+    user: "999",
+    ports: ["8061:6379"],
+    volumes: ["./store:/data"],
+  };
+  project = new ProjectFolder(cluster, "unwritable");
+  project.write("compose.yaml", { services: { kv } });
+  project.write("store/readme", "not for Redis");
+  const result = await project.run("davit deploy");
+  expect(result.exitCode, result.stdout).toBe(6);
+  expect(result.stdout + result.stderr).toContain("Permission denied");
 });

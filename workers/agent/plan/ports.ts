@@ -28,7 +28,7 @@ type PortPlan = {
 
 /** Combines `health`, which does not depend on ports, with the last scan of the container's ports. */
 export function planPorts(
-  { portScanOf, nowMs }: ReadinessInput,
+  { portScanOf, isProcessAlive, nowMs }: ReadinessInput,
   assignment: TaskAssignment,
   run: TaskRun,
   container: ObservedContainer,
@@ -44,12 +44,18 @@ export function planPorts(
   const scan = portScanOf(target);
   const reported =
     scan === undefined ? run : withReport(withListening(run, exposed, scan), reportOf(assignment, run, scan));
-  const readiness = health.kind === "pending" ? health : readinessOf(assignment, reported, awaited, scan);
+  const byPorts = health.kind === "pending" ? health : readinessOf(assignment, reported, awaited, scan);
+  const becomesReady = byPorts.kind === "healthy" && !isReady && awaited.length > 0;
+  const listenForMs = becomesReady ? (assignment.listenMs ?? 0) - (scan?.unchangedMs ?? 0) : 0;
+  // Docker reports an exit only after it has cleaned up, which takes seconds on a busy host.
+  const readiness: Readiness =
+    listenForMs > 0 || (becomesReady && !isProcessAlive(pid)) ? { kind: "pending" } : byPorts;
   const hasMetRequirement = readiness.kind === "healthy" && requiredPorts(assignment, run).length > 0;
   // A health check can pass before any port is open. The coordinator must tell that from an agent that reports none.
   const needsReport = readiness.kind === "healthy" && assignment.watchedPorts !== undefined;
   const next = needsReport ? withReport(reported, reported.status.ports ?? { open: [], closed: [] }) : reported;
-  const delayMs = scan === undefined ? Infinity : nextLimitInMs(assignment, ports, scan);
+  const limitMs = scan === undefined ? Infinity : nextLimitInMs(assignment, ports, scan);
+  const delayMs = listenForMs > 0 ? Math.min(listenForMs, limitMs) : limitMs;
   return {
     readiness,
     run: hasMetRequirement ? { ...next, hasOpenedRequiredPorts: true } : next,
