@@ -82,6 +82,22 @@ test("a drain names all obstacles before the first move, and an image that the t
   expect(await project.tasks("local")).toMatchObject([{ id: task?.id, healthy: true }]);
 });
 
+test("a first deployment fails if Redis listens and then cannot write to its folder", async () => {
+  const kv = {
+    image: imageOf("redis"),
+    command: "redis-server --appendonly yes",
+    user: "999",
+    ports: ["8061:6379"],
+    volumes: ["./store:/data"],
+  };
+  project = new ProjectFolder(cluster, "unwritable");
+  project.write("compose.yaml", { services: { kv } });
+  project.write("store/readme", "not for Redis");
+  const result = await project.run("davit deploy");
+  expect(result.exitCode, result.stdout).toBe(6);
+  expect(result.stdout + result.stderr).toContain("Permission denied");
+});
+
 test("a second server on a database's files needs consent, and is a problem while it lasts", async () => {
   const maria = { image: imageOf("mariadb"), volumes: ["/srv/mysql:/var/lib/mysql"] };
   const kv = { image: imageOf("redis"), volumes: ["./redis:/data"] };
@@ -179,20 +195,4 @@ test("the removal of a drained node first names the data that is still there", a
   expect(await project.must("davit node rm n2 2>&1")).toMatch(
     /data is there: drained_app \(drained_data\).*removed n2/s,
   );
-});
-
-test("a first deployment fails if Redis listens and then cannot write to its folder", async () => {
-  const kv = {
-    image: imageOf("redis"),
-    command: "redis-server --appendonly yes",
-    user: "999",
-    ports: ["8061:6379"],
-    volumes: ["./store:/data"],
-  };
-  project = new ProjectFolder(cluster, "unwritable");
-  project.write("compose.yaml", { services: { kv } });
-  project.write("store/readme", "not for Redis");
-  const result = await project.run("davit deploy");
-  expect(result.exitCode, result.stdout).toBe(6);
-  expect(result.stdout + result.stderr).toContain("Permission denied");
 });
