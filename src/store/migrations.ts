@@ -15,6 +15,7 @@ import volumeBackups from "../../migrations/0012_volume_backups.sql" with { type
 import volumeCopies from "../../migrations/0013_volume_copies.sql" with { type: "text" };
 import images from "../../migrations/0014_images.sql" with { type: "text" };
 import standbyPair from "../../migrations/0015_pair.sql" with { type: "text" };
+import deployments from "../../migrations/0016_deployments.sql" with { type: "text" };
 
 export type Migration = { readonly version: number; readonly name: string; readonly sql: string };
 
@@ -33,4 +34,5 @@ export const MIGRATIONS: readonly Migration[] = [
   { version: 13, name: "volume-copies", sql: volumeCopies },
   { version: 14, name: "images", sql: images },
   { version: 15, name: "pair", sql: standbyPair },
+  { version: 16, name: "deployments", sql: deployments },
 ];

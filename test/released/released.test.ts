@@ -26,6 +26,7 @@ const FIRST_RELEASE: Readonly<Record<string, string>> = {
   volumeBackup: "0.2.0",
   volumeReplica: "0.2.0",
   image: "0.2.0",
+  deployment: "0.6.0",
 };
 
 function hasKind(release: string, kind: string): boolean {

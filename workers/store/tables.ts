@@ -63,6 +63,7 @@ export const TABLES: { readonly [Kind in RecordKind]: Table<Kind> } = {
     table: "volume",
     columns: { name: ({ name }) => name, stack: ({ stack }) => stack ?? null, idx: ({ index }) => index },
   },
+  deployment: { table: "deployment", columns: {} },
   volumePin: { table: "volume_pin", columns: {} },
   removedNode: { table: "removed_node", columns: {} },
   volumeDeletion: { table: "volume_deletion", columns: {} },

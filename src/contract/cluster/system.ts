@@ -131,6 +131,11 @@ export const progressSchema = z
      * `updatedServices` are the other services of the same deployment, which keep their new versions.
      */
     failedUpdate: optional(z.object({ task: optional(taskSchema), updatedServices: z.array(text) })),
+    /**
+     * Set while a service of the newest deployment fails. `mixture` says in words what else is no longer as in the last
+     * good deployment, and `rollbackCommand` returns to that.
+     */
+    deployment: optional(z.object({ mixture: z.array(text), rollbackCommand: optional(text) })),
     /** Set if the tasks are as wanted, but no node serves the service's HTTP routes. */
     isUnserved: optional(z.boolean()),
     /** The host names of the service's routes that have no certificate yet. Absent if there are none. */

@@ -72,6 +72,7 @@ const clusterProblemSchema = z
       /** A task of the failed version that has logs. */
       taskId: optional(text),
     }),
+    problemVariant("deployment_failed", {}),
     problemVariant("service_answers_errors", {
       /** The routes whose answers nearly all have a 5xx status, each as host and path. */
       routes: z.array(text),

@@ -63,6 +63,10 @@ const deploySchema = z
     index: optional(integer),
     /** Set for a preview (a temporary stack): the time at which the stack and its own volumes are removed. */
     expiresAt: optional(timestamp),
+    /** For a rollback: the deployment to which it returns. Absent if it only undoes the last one. */
+    returnsTo: optional(z.object({ number: integer, createdAt: timestamp })),
+    /** For a rollback: what `all=true` would do in addition, in words. Absent if there is nothing. */
+    needsConsent: optional(z.array(text)),
   })
   .openapi("Deploy");
 export type DeployView = Infer<typeof deploySchema>;
@@ -125,10 +129,13 @@ export const deployStack = endpoint("PUT /v1/stacks/{name}", {
 });
 
 export const rollbackStack = endpoint("POST /v1/stacks/{name}/rollback", {
-  summary: "Returns all services that the last deployment changed to their previous versions",
+  summary: "Returns a stack to its last good deployment",
   access: "deploy",
   ifMatch: true,
-  query: z.strictObject({ dryRun: booleanParam("only show the plan") }),
+  query: z.strictObject({
+    all: booleanParam("also undo earlier changes to other services, and remove added services that have data"),
+    dryRun: booleanParam("only show the plan"),
+  }),
   answer: deploySchema,
   params,
 });

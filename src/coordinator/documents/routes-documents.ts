@@ -8,7 +8,7 @@ import { DASHBOARD_SERVICE_ID, dashboardOf } from "#core/facts/access/dashboard.
 import { isStoredAsLost } from "#core/facts/nodes/nodes.ts";
 import { isEdgeNode, siteOf } from "#core/facts/nodes/sites.ts";
 import type { IngressRoutes, Routes, RoutesSection } from "#core/model/network/routes.ts";
-import type { Change, Node, Task } from "#core/model/records.ts";
+import type { Change, Node, Service, Task } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import { MAX_SECTION_BYTES } from "#core/protocol/frames.ts";
 import {
@@ -48,6 +48,7 @@ export class RoutesBuilder {
   /** The reasons why ingress routes are not sent, keyed by service ID. */
   readonly #oversizedIngressErrors = new Map<string, string>();
   #missingServiceKeys: readonly string[] = [];
+  #stacksWithLeaving: ReadonlySet<string | undefined> = new Set();
   #dashboardHost: string | undefined;
   #confinementKey: string;
   #isDashboardDirty = true;
@@ -125,10 +126,14 @@ export class RoutesBuilder {
     if (this.#isDashboardDirty) updates.push(this.#dashboardSection(state));
     if (this.#areNetworksDirty) updates.push(...this.#networkSections(state));
     if (this.#isMeshDirty || this.#dirtyServices.size > 0) updates.push(...this.#missingServiceSections(state));
+    const leaving = this.#dirtyServices.size === 0 ? [] : this.#trackLeaving(state);
     for (const id of this.#dirtyServices) {
       const tasks = [...(this.#tasksByService.get(id) ?? [])].flatMap((taskId) => state.task.get(taskId) ?? []);
       updates.push([serviceSectionKey(id), buildServiceSection(state, asId(id), tasks)]);
-      updates.push([ingressSectionKey(id), this.#dropIfOversized(id, buildIngressSection(state, asId(id), tasks))]);
+      updates.push([
+        ingressSectionKey(id),
+        this.#dropIfOversized(id, buildIngressSection(state, asId(id), tasks, leaving)),
+      ]);
     }
     if (this.#dirtyCertificates.size > 0) updates.push(...this.#certificateSections(state));
     this.#isMeshDirty = false;
@@ -147,6 +152,17 @@ export class RoutesBuilder {
     const sections = this.#sectionsBySite.get(siteOf(node)) ?? this.#selectForSite(state, siteOf(node));
     this.#sectionsBySite.set(siteOf(node), sections);
     return sections;
+  }
+
+  /** Returns the leaving services. They share routes with their successors, so their stacks are rebuilt as a whole. */
+  #trackLeaving(state: State): readonly Service[] {
+    const leaving = [...state.service.values().filter((service) => service.leaving !== undefined)];
+    const stacks = new Set(leaving.map(({ stack }) => stack));
+    const affected = stacks.union(this.#stacksWithLeaving);
+    if (affected.size > 0)
+      for (const { id, stack } of state.service.values()) if (affected.has(stack)) this.#dirtyServices.add(id);
+    this.#stacksWithLeaving = stacks;
+    return leaving;
   }
 
   /** Confined tokens and grants decide which networks a task of an earlier version is in. */

@@ -10,7 +10,7 @@ import { DraftState } from "#core/model/draft-state.ts";
 import type { Change, EventDraft } from "#core/model/records.ts";
 import type { NextRunTime } from "#core/model/services/job.ts";
 import type { State } from "#core/model/world.ts";
-import { describeStep, stepToEvent } from "#core/plan/describe-step.ts";
+import { describeStep, stepToEvents } from "#core/plan/describe-step.ts";
 import { type Plan, plan } from "#core/plan/plan.ts";
 import { stepToChanges, type Step } from "#core/plan/tasks/step.ts";
 import { recordUsedCopies } from "#core/volumes/used-copies.ts";
@@ -196,8 +196,7 @@ export class SchedulerController extends Controller {
       }
       for (const step of nextPlan.steps) {
         output.steps.push(describeStep(step, draft.state));
-        const event = stepToEvent(step, draft.state);
-        if (event !== undefined) output.events.push(event);
+        output.events.push(...stepToEvents(step, draft.state));
         const stepChanges = stepToChanges(step, draft.state);
         draft.apply(stepChanges);
         this.#upToDateServices.trackChanges(stepChanges);

@@ -133,6 +133,7 @@ export class UpToDateServices {
           this.#upToDate.delete(id.split("/")[0] ?? "");
           break;
         // Only cluster-wide plans can depend on these records, and those plans were invalidated above.
+        case "deployment":
         case "volumePin":
         case "volumeReplica":
         case "image":

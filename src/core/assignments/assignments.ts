@@ -9,6 +9,7 @@ import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
 import { leaseMsOf } from "../facts/nodes/sites.ts";
 import { mainServiceOf, type SidecarIndex, sidecarsByMainId } from "../facts/services/sidecars.ts";
 import { taskLeaseMs } from "../facts/services/tasks.ts";
+import { isSuccessor } from "../facts/stacks/same-deployment.ts";
 import { hadGenerationOn, hadHistoryOn, isOnHoldFor } from "../facts/volumes/blocked-volumes.ts";
 import { copyOn, createdNodesOf, pinOf } from "../facts/volumes/copies.ts";
 import { lastingHostnameOf } from "../facts/volumes/hostnames.ts";
@@ -112,7 +113,8 @@ export function taskAssignment(
     ...portFieldsOf(state, task, version),
     ...leaseOf(template),
     ...optionalField("drainMs", drainMsOf(task, spec)),
-    ...(task.startCause === "update" && chosenFailureActionOf(spec) === undefined && { watchesData: true }),
+    ...((task.startCause === "update" || isSuccessor(state, version)) &&
+      chosenFailureActionOf(spec) === undefined && { watchesData: true }),
     ...(version.stable &&
       localDataOf(container, Object.keys(task.imageVolumes ?? {})).length > 0 && { hasVersionWorked: true }),
     ...(mainService === undefined ? {} : { mainService }),

@@ -33,6 +33,7 @@ export const STACKS_OF_RECORD: { readonly [Kind in RecordKind]: StacksOf<RecordK
   service: ofItself,
   serviceVersion: ({ spec }) => [spec.stack],
   rollout: ofService,
+  deployment: ofItself,
   job: ofService,
   run: ({ serviceId }, states) => [stackOf("service", serviceId, states)],
   task: ofTask,

@@ -75,7 +75,7 @@ function hideTexts(visible: MutableState, state: State, hide: TextFilter): void 
   const add = adderFor(visible);
   // The planner's reasons name the services that hold a port or a volume. The failures of backups and copies can name
   // nodes' addresses, other volumes, and services that mount the volume.
-  for (const kind of ["task", "rollout", "run", "volumePin", "volumeReplica", "volumeTransfer"] as const)
+  for (const kind of ["task", "rollout", "deployment", "run", "volumePin", "volumeReplica", "volumeTransfer"] as const)
     add(kind, [...visible[kind].values()].map(hide));
   add(
     "volumeBackup",

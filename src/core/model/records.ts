@@ -20,6 +20,7 @@ import type { JumpHost, RemovedNode, VolumeDeletion } from "./nodes/host-leftove
 import type { LogRetention } from "./nodes/log-retention.ts";
 import type { NodeConditions } from "./nodes/node-conditions.ts";
 import type { NodeInvitation } from "./nodes/node-invitation.ts";
+import type { Deployment, Leaving } from "./services/deployment.ts";
 import type { StoredImage } from "./services/image.ts";
 import type { JobRun, JobState } from "./services/job.ts";
 import type { ImageVolumes, ConfigFile } from "./services/mounts.ts";
@@ -197,8 +198,8 @@ export type Service = {
    * lacks it until it is changed or restarted, so that the upgrade leaves its placement alone.
    */
   readonly keepsHostTies?: true;
-  /** Set if another service had one of its routes when it was created, as after a change of its name. */
-  readonly takesOverRoutes?: true;
+  /** Set once the service has left its stack's file. */
+  readonly leaving?: Leaving;
   /** Set by `davit stop`. The service has no tasks until it is started, restarted, scaled or deployed. */
   readonly stopped?: true;
   /**
@@ -386,6 +387,8 @@ export type Task = {
   readonly isWorker?: true;
   /** For a migration: how often it is restarted. After that it is not replaced, and waits for the next deployment. */
   readonly maxRestarts?: number;
+  /** This many of its first attempts do not count if they fail, because a service that it calls was being updated. */
+  readonly excusedAttempts?: number;
   /** The task that this one replaces, if any. */
   readonly replaces?: TaskId;
   /** The node creates the container but does not start it yet, because the replaced task must stop first. */
@@ -745,6 +748,7 @@ export type RecordKinds = {
   readonly service: Service;
   readonly serviceVersion: ServiceVersion;
   readonly rollout: Rollout;
+  readonly deployment: Deployment;
   readonly task: Task;
   readonly taskStatus: TaskStatus;
   readonly node: Node;

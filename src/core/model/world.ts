@@ -84,6 +84,7 @@ export function emptyState(): MutableState {
     service: new Map(),
     serviceVersion: new Map(),
     rollout: new Map(),
+    deployment: new Map(),
     task: new Map(),
     taskStatus: new Map(),
     node: new Map(),

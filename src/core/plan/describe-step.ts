@@ -48,6 +48,10 @@ export function describeStep(step: Step, state: State): string {
       return `weight of ${step.taskIds.map((id) => taskNameById(id, state)).join(", ")}: ${step.weight} from now on`;
     case "rollback":
       return `roll ${step.service.name} back to version ${step.toVersion}: ${step.reason}`;
+    case "excuse":
+      return `attempt ${step.attempts} of ${taskNameById(step.taskId, state)} may fail, because a service that it calls is being updated`;
+    case "deployment":
+      return step.events.map(({ message }) => message).join("; ") || `record the deployments of ${step.stack}`;
     case "markStable":
       return `version ${step.version} of ${step.service.name} is stable`;
     case "saveMoves":
@@ -120,8 +124,12 @@ const TASK_EVENTS = {
   cancelStop: "task.waiting",
 } as const;
 
-/** Returns the event for a step, or undefined for minor steps, which are only logged. */
-export function stepToEvent(step: Step, state: State): EventDraft | undefined {
+/** Minor steps have no event, and are only logged. */
+export function stepToEvents(step: Step, state: State): readonly EventDraft[] {
+  return step.kind === "deployment" ? step.events : [stepToEvent(step, state) ?? []].flat();
+}
+
+function stepToEvent(step: Exclude<Step, { kind: "deployment" }>, state: State): EventDraft | undefined {
   switch (step.kind) {
     case "create":
     case "place":
@@ -154,6 +162,7 @@ export function stepToEvent(step: Step, state: State): EventDraft | undefined {
         data: { run: step.run.number },
       };
     }
+    case "excuse":
     case "job":
     case "removeRun":
     case "progress":

@@ -15,6 +15,7 @@ import { versionKey, type World } from "../model/world.ts";
 import { planJob } from "./jobs/job.ts";
 import { isBrieflyInterrupted } from "./rollout/by-site.ts";
 import { cancelUnsafeStops } from "./rollout/cancel-stops.ts";
+import { planDeployments } from "./rollout/deployments.ts";
 import { planRollout } from "./rollout/rollout.ts";
 import {
   isCurrentRollout,
@@ -102,7 +103,7 @@ function planServices(
   // A removed service is never skipped, because all its tasks must be checked.
   const isSkipped = (id: string): boolean => isUpToDate(id) && world.state.service.has(id);
   const tasksByService = groupTasks(world, isSkipped);
-  for (const id of serviceIdsToPlan(world, tasksByService, isSkipped)) {
+  for (const id of serviceIdsToPlan(world, view, tasksByService, isSkipped)) {
     if (steps.length >= limit) return { steps, wakeAtMs: view.wakeAtMs, upToDate };
     const service = world.state.service.get(id);
     const tasks = tasksByService.get(id) ?? [];
@@ -132,6 +133,7 @@ function planServices(
   pruneConfigs(builder, world.state);
   pruneSecrets(builder, world.state);
   if (steps.length === 0) dropStuckMoves(builder, world);
+  if (steps.length === 0) planDeployments(builder, world.state);
   releaseAddresses(builder, world);
   return { steps, wakeAtMs: view.wakeAtMs, upToDate };
 }
@@ -157,6 +159,7 @@ function groupTasks(world: World, isSkipped: (id: string) => boolean): ReadonlyM
  */
 function serviceIdsToPlan(
   world: World,
+  view: ClusterView,
   tasksByService: ReadonlyMap<string, unknown>,
   isSkipped: (id: string) => boolean,
 ): readonly string[] {
@@ -166,7 +169,9 @@ function serviceIdsToPlan(
     .sort((a, b) => b.priority - a.priority || compareText(a.service.name, b.service.name))
     .map(({ service }) => service.id as string);
   const idsWithRecords = new Set<string>(tasksByService.keys());
-  for (const version of world.state.serviceVersion.values()) idsWithRecords.add(version.serviceId);
+  for (const { id, serviceId } of world.state.serviceVersion.values())
+    if (!world.state.service.has(serviceId) && !view.isKeptForRollback(id)) idsWithRecords.add(serviceId);
+  for (const id of [...world.state.rollout.keys(), ...world.state.job.keys()]) idsWithRecords.add(id);
   for (const run of world.state.run.values()) idsWithRecords.add(run.serviceId);
   return [...existingIds, ...[...idsWithRecords].filter((id) => !world.state.service.has(id)).sort()];
 }

@@ -16,7 +16,7 @@ import { deployAgainRemedy } from "./restore.ts";
  * How long the warning about an automatic rollback is shown. The warning expires because a user may want to keep the
  * old version.
  */
-const ROLLBACK_WARNING_MS = 86_400_000;
+export const ROLLBACK_WARNING_MS = 86_400_000;
 /**
  * The number of skipped or cancelled runs that triggers a warning. Fewer are normal, because a frequent job sometimes
  * takes longer than its interval.

@@ -4,10 +4,11 @@
 
 import type { ServiceId } from "../base/ids.ts";
 import { DASHBOARD_SERVICE_ID, dashboardOf, dashboardRoute } from "../facts/access/dashboard.ts";
+import { withheldRoutesOf } from "../facts/stacks/leaving-services.ts";
 import type { Certificate } from "../model/network/certificate.ts";
-import { withSupportedErrorPages } from "../model/network/ingress.ts";
+import { routeKey, withSupportedErrorPages } from "../model/network/ingress.ts";
 import type { CertificateRoutes, ChallengeRoutes, IngressRoutes } from "../model/network/routes.ts";
-import type { Task } from "../model/records.ts";
+import type { Service, Task } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { earlierPortsOf } from "./earlier-ports.ts";
 import { plannedGapOf } from "./planned-gap.ts";
@@ -30,12 +31,13 @@ export function certificateSectionKey(name: string): string {
 /**
  * Returns a service's ingress section, or undefined if it has no ingress routes. A removed service has none, because
  * another service may take over its host names immediately. `sleepsLightly` means that the last task of an idle service
- * is paused instead of stopped (`sleep: light`).
+ * is paused instead of stopped (`sleep: light`). `leaving` are the services that have left their stack's file.
  */
 export function buildIngressSection(
   state: State,
   serviceId: ServiceId,
   tasks: readonly Task[],
+  leaving: readonly Service[] = [],
 ): IngressRoutes | undefined {
   const service = state.service.get(serviceId);
   const spec =
@@ -43,7 +45,9 @@ export function buildIngressSection(
   if (service === undefined || spec?.ingress === undefined || spec.ingress.length === 0) return undefined;
   const { name, maintenance = false } = service;
   // Commands refuse routes at the dashboard's host name, but an automatic rollback or a restore can bring one back.
-  const routes = spec.ingress.filter(({ host }) => host !== dashboardOf(state)?.host).map(withSupportedErrorPages);
+  const allowed = spec.ingress.filter(({ host }) => host !== dashboardOf(state)?.host);
+  const withheld = withheldRoutesOf(state, service, leaving);
+  const routes = allowed.filter((route) => !withheld.has(routeKey(route))).map(withSupportedErrorPages);
   const sleepsLightly = spec.scale?.sleep === "light";
   const gap = plannedGapOf(state, service, tasks);
   const earlierPorts = earlierPortsOf(state, service, tasks);

@@ -5,6 +5,7 @@
 import { isStoredAsLost } from "../facts/nodes/nodes.ts";
 import { isPausedByFailure } from "../facts/services/rollouts.ts";
 import { hasFailed, hasReleasedResources, hasTerminated } from "../facts/services/tasks.ts";
+import { takesOverRoutes } from "../facts/stacks/same-deployment.ts";
 import type { IngressRoutes } from "../model/network/routes.ts";
 import type { Service, Task } from "../model/records.ts";
 import { desiredReplicas } from "../model/scale.ts";
@@ -34,9 +35,9 @@ function isChanging(state: State, service: Service, tasks: readonly Task[]): boo
   const isFirst = rollout === undefined || (rollout.fromVersion === undefined && rollout.toVersion === service.version);
   if (isFirst)
     return (
-      service.takesOverRoutes === true &&
-      (rollout?.state ?? "updating") === "updating" &&
-      !tasks.some(({ id }) => hasFailed(state.taskStatus.get(id)))
+      ["updating", "rolling_back"].includes(rollout?.state ?? "updating") &&
+      !tasks.some(({ id }) => hasFailed(state.taskStatus.get(id))) &&
+      (service.isRollback || takesOverRoutes(state, service))
     );
   if (rollout.toVersion !== service.version) return true;
   return rollout.state === "rolling_back" || (rollout.state === "updating" && rollout.isBlocked !== true);

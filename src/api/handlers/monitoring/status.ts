@@ -13,6 +13,7 @@ import { matchesStack } from "#core/model/services/stack-name.ts";
 import { findCluster, versionKey } from "#core/model/world.ts";
 import { causingNodeOf } from "#core/problems/causing-node.ts";
 import { pushShortfallBytes } from "#core/problems/coordinator.ts";
+import { deploymentProblems } from "#core/problems/deployments.ts";
 import { type ClusterViews, findProblems } from "#core/problems/find-problems.ts";
 import { placementProblems } from "#core/problems/placement.ts";
 import { groupMissing } from "#core/problems/restore.ts";
@@ -109,6 +110,7 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     routeErrors: deps.backend.usage?.routeErrors(),
     placementProblems: [
       ...placementProblems(world, deps.backend.nowMs()),
+      ...deploymentProblems(world.state, deps.backend.nowMs()),
       ...sharedDatabaseProblems(world.state, (id, place) => deps.backend.knownDatabase?.(id, place)),
     ],
     runs: [...world.state.run.values()],

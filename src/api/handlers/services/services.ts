@@ -29,6 +29,7 @@ import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { compareTasks, taskView } from "../../views/base/task-views.ts";
 import { explainView } from "../../views/services/explain.ts";
+import { isAboutToBeRemoved } from "../../views/services/progress.ts";
 import { redactService } from "../../views/services/redact.ts";
 import {
   endpointsView,
@@ -67,7 +68,10 @@ function readHandlers(deps: ApiDependencies) {
   const { backend } = deps;
 
   return {
-    "GET /v1/services": ({ query }) => serviceViews(backend.world(), backend.nowMs(), query.stack),
+    "GET /v1/services": ({ query }) => {
+      const world = backend.world();
+      return serviceViews(world, backend.nowMs(), query.stack).filter(({ id }) => !isAboutToBeRemoved(world, id));
+    },
     "GET /v1/services/{ref}": ({ params, actor }) => {
       const service = findService(deps, params.ref);
       const view = serviceDetailView(backend.world(), backend.nowMs(), service);

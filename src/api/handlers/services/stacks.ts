@@ -66,7 +66,7 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
     },
     "PUT /v1/stacks/{name}": deployHandler(deps, currentEtagOf),
     "POST /v1/stacks/{name}/rollback": ({ params, query, actor, ifMatch }) =>
-      rollBack(deps, actor, params.name, { ifMatch, dryRun: query.dryRun === true }),
+      rollBack(deps, actor, params.name, { ifMatch, dryRun: query.dryRun === true, all: query.all === true }),
     "DELETE /v1/stacks/{name}": async ({ params: { name }, query, actor, ifMatch }) => {
       requireStackAccess(deps, actor, "stack.remove", name);
       const input = { name, volumes: query.volumes ?? false, keptVolumes: query.keepVolumes?.split(",") ?? [] };
@@ -148,14 +148,23 @@ async function rollBack(
   deps: ApiDependencies,
   actor: Actor,
   name: string,
-  { ifMatch, dryRun }: { readonly ifMatch: IfMatch | undefined; readonly dryRun: boolean },
+  { ifMatch, dryRun, all }: { readonly ifMatch: IfMatch | undefined; readonly dryRun: boolean; readonly all: boolean },
 ): Promise<DeployView> {
   requireStackAccess(deps, actor, "stack.rollback", name);
-  const command = ifStackUnchanged(name, ifMatch, withUpdateOrders(deps.backend.world(), rollbackStack(name)));
+  const command = ifStackUnchanged(name, ifMatch, withUpdateOrders(deps.backend.world(), rollbackStack(name, all)));
   const { result, revision } = dryRun
     ? { result: deps.backend.dryRun(command), revision: deps.backend.revision() }
     : await mutate(deps, actor, "stack.rollback", command, name);
-  return { stack: name, steps: result.steps, warnings: result.warnings, revision, dryRun };
+  const { steps, warnings, returnsTo, needsConsent } = result;
+  return {
+    stack: name,
+    steps,
+    warnings,
+    revision,
+    dryRun,
+    ...(returnsTo && { returnsTo: { number: returnsTo.number, createdAt: toIsoTime(returnsTo.createdAtMs) } }),
+    ...(needsConsent.length > 0 && { needsConsent }),
+  };
 }
 
 function expiryField(expiresAtMs: number | undefined): Pick<StackView, "expiresAt"> {

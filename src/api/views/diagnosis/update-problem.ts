@@ -4,6 +4,7 @@ import { editsAfterLastVersion } from "#core/commands/checks/check-edited-files.
 import { rollbackCommandFor } from "#core/commands/stacks/rollback-stack.ts";
 import { hasRecovered } from "#core/facts/services/recovery.ts";
 import { isPausedByFailure } from "#core/facts/services/rollouts.ts";
+import { dataOf } from "#core/facts/volumes/task-data.ts";
 import type { Service } from "#core/model/records.ts";
 import { versionKey, type World } from "#core/model/world.ts";
 import type { ServiceProblem } from "./service-summary.ts";
@@ -41,7 +42,11 @@ function failedUpdateHint({ state }: World, service: Service): string {
   const hasWorked = state.serviceVersion.get(versionKey(service.id, service.version))?.stable === true;
   if (hasWorked && !service.isRollback && state.rollout.get(service.id)?.fromVersion === service.version)
     return `repeat the restart: davit service restart ${service.name}`;
-  if (state.rollout.get(service.id)?.isDataNewer === true)
+  const { fromVersion, wasHealthy, isDataNewer } = state.rollout.get(service.id) ?? {};
+  const volume = dataOf(state, service).find(({ kind }) => kind === "volume");
+  if (service.isRollback && !service.isAutoRollback && wasHealthy === true && volume !== undefined)
+    return `continue the rollback: davit rollout resume ${service.name}. If this version cannot read the newer data, return to the newer version, which keeps all writes: davit service rollback ${service.name} --to ${fromVersion}. Or restore a backup from before the update, which loses the writes since: davit volume restore ${volume.source}`;
+  if (isDataNewer === true && !service.isRollback)
     return `roll back, if the old version can use the files or you restore them, because the new one may have changed the data: ${rollbackCommandFor(state, service)}`;
   return service.isRollback
     ? `continue the rollback: davit rollout resume ${service.name}`

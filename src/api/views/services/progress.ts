@@ -38,6 +38,7 @@ import { isDataUnavailable } from "../diagnosis/data-hint.ts";
 import type { ServiceSummary } from "../diagnosis/service-summary.ts";
 import { mayFitSoon } from "../diagnosis/unplaced-tasks.ts";
 import { certificateState } from "../network/certificate-views.ts";
+import { leavingOutcome, mixtureField, undoneOutcome } from "./deployment-progress.ts";
 import { jobProgress } from "./job-progress.ts";
 import { summarizeService } from "./service-views.ts";
 
@@ -54,6 +55,36 @@ type Outcome = Pick<
  * ended.
  */
 export function progressView(world: World, serviceId: string, waitMonitor: boolean): ProgressView {
+  const { state } = world;
+  const progress = ownProgressView(world, serviceId, waitMonitor);
+  const service = state.service.get(serviceId);
+  if (service?.leaving !== undefined) return { ...progress, ...leavingProgress(world, service) };
+  const undone = service
+    ? undefined
+    : undoneOutcome(state, serviceId, (id) => hasSettled(ownProgressView(world, id, false)));
+  const view = { ...progress, ...undone };
+  if (view.ok && !view.tasks.some(({ id }) => hasFailed(state.taskStatus.get(id)))) return view;
+  const stack =
+    service?.stack ??
+    state.deployment.values().find(({ services }) => services.some(({ id }) => id === serviceId))?.stack;
+  return { ...view, ...mixtureField(state, stack, view.service) };
+}
+
+function hasSettled({ done, tasks }: ProgressView): boolean {
+  return done || tasks.some(({ attempt }) => attempt >= PERSISTENT_FAILURE_ATTEMPTS);
+}
+
+function leavingProgress(world: World, service: Service): Outcome {
+  return leavingOutcome(world.state, service, (id) => ownProgressView(world, id, false));
+}
+
+/** Whether the service has left its file, and is expected to go in a moment. Lists omit it, like one that is removed. */
+export function isAboutToBeRemoved(world: World, serviceId: string): boolean {
+  const service = world.state.service.get(serviceId);
+  return service?.leaving !== undefined && !leavingProgress(world, service).done;
+}
+
+function ownProgressView(world: World, serviceId: string, waitMonitor: boolean): ProgressView {
   const { state } = world;
   const tasks = [...state.task.values()].filter((task) => task.serviceId === serviceId);
   const views = tasks
@@ -329,7 +360,7 @@ function dependencyOutcome(world: World, service: Service, tasks: readonly Task[
     awaitedDependency: unmet.blocker.name,
   } as const;
   if (service.isRollback) return waiting;
-  const { done, ok } = progressView(world, unmet.blocker.id, false);
+  const { done, ok } = ownProgressView(world, unmet.blocker.id, false);
   if (unmet.isCancelled !== true && (!done || ok)) return waiting;
   const note = tasks.some((task) => isHealthy(world, task)) ? "; the old tasks keep running" : "";
   return { ...waiting, done: true, ok: false, message: `${unmet.reason}${note}`, failedDependency: unmet.blocker.name };

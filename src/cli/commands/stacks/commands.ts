@@ -2,7 +2,6 @@
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "#core/base/errors.ts";
-import { isServerlessFunction } from "#core/model/functions/function.ts";
 import {
   askYesNo,
   type CliContext,
@@ -18,12 +17,13 @@ import { booleanFlag } from "../../base/flags.ts";
 import { isDetached } from "../../base/poll.ts";
 import { completeStackNames, optionalRefArgument, singleRefArgument, variadicRefArgument } from "../../base/refs.ts";
 import { renderPlan } from "../../operations/deploy/render-plan.ts";
+import { returnToGoodDeployment } from "../../operations/deploy/roll-back-stack.ts";
 import { COMPOSE_FLAGS, type ComposeFlags, loadCompose, readCompose } from "../../operations/load/compose-files.ts";
 import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
 import { confirmFolderStack } from "../../operations/project/other-project.ts";
 import { PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, requireProject } from "../../operations/project/project.ts";
 import { waitForDeletions } from "../../operations/volumes/pending-deletions.ts";
-import { withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
+import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
 import { renderTable, tableWidth } from "../../render/table.ts";
 import { printTasks } from "../../render/tasks.ts";
 
@@ -156,9 +156,9 @@ export type RollbackFlags = ProjectFlags & YesFlag & WaitFlags & { readonly dryR
 /** davit stack rollback [STACK] */
 const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
   docs: {
-    brief: "return all services of the last deployment to their previous versions",
+    brief: "return a stack to its last good deployment",
     fullDescription:
-      "Returns every service that the last deployment or service update changed to its previous version. Numbers of replicas and the data in volumes stay as they are, and a migration that has completed does not run again. Services that the deployment created stay, and services that it removed do not come back.",
+      "Returns the stack to the last deployment that succeeded before the newest one. Removed services come back, and added ones are removed. Numbers of replicas and the data in volumes stay as they are, and a migration that has completed does not run again. It asks before it undoes earlier changes to other services, or removes a service with data. Without a terminal, that needs --yes.",
   },
   parameters: {
     aliases: { ...PROJECT_ALIASES, y: "yes" },
@@ -180,17 +180,7 @@ export async function rollBackStack(
     throw new DavitError("invalid_input", `two different stacks were given: ${stack} and ${flags.projectName}`);
   const name = stack ?? (await requireProject(context, flags));
   if (stack === undefined && !(await confirmFolderStack(context, flags, "roll back"))) return;
-  const client = await context.client();
-  printTargetCluster(context);
-  const plan = await client("POST /v1/stacks/{name}/rollback", { name, dryRun: flags.dryRun });
-  printResult(context, renderPlan(plan));
-  for (const warning of plan.warnings) printInfo(context, `warning: ${warning}`);
-  if (flags.dryRun) return;
-  const services = await client("GET /v1/services", { stack: name });
-  const changed = services.filter((service) => plan.steps.some(({ subject }) => subject.name === service.name));
-  await waitUnlessDetached(context, changed.map(withExpectedVersion), flags);
-  if (!services.every(isServerlessFunction))
-    printInfo(context, "correct the Compose file too: the next davit deploy applies it again");
+  await returnToGoodDeployment(context, name, flags);
 }
 
 type ConfigFlags = ComposeFlags & {

@@ -30,7 +30,7 @@ export const rollback = buildCommand<RollbackFlags, [string?], CliContext>({
   docs: {
     brief: "undo the last deployment of this folder's stack or function",
     fullDescription:
-      "Returns what the last deployment of this folder's stack or function changed to its previous version. Numbers of replicas and the data in volumes stay as they are.",
+      "Returns this folder's stack or function to the last deployment that succeeded before the newest one. Removed services come back, and added ones are removed. Numbers of replicas and the data in volumes stay as they are.",
   },
   parameters: {
     aliases: { ...PROJECT_ALIASES, y: "yes" },

@@ -79,6 +79,9 @@ export function checkRoutesServed(progress: readonly ProgressView[]): void {
 }
 
 function updatedServicesDetails(failedServices: readonly ProgressView[]): readonly ErrorDetail[] {
+  const mixture = failedServices.find(({ deployment }) => deployment !== undefined)?.deployment?.mixture;
+  if (mixture !== undefined) return mixture.map((message) => ({ message }));
+  // Coordinators before 0.6.0 report only this.
   const names = new Set(failedServices.flatMap(({ failedUpdate }) => failedUpdate?.updatedServices ?? []));
   for (const { service } of failedServices) names.delete(service);
   if (names.size === 0) return [];
@@ -103,7 +106,9 @@ function failureHint(service: ProgressView, rollback: string): string {
 
 function rollbackHint(first: ProgressView, others: readonly ProgressView[], command: RollbackCommand): string {
   const { service: name, tasks, state, failedUpdate } = first;
-  if (command === false || failedUpdate?.updatedServices.length === 0) return "";
+  if (command === false) return "";
+  if (first.deployment?.rollbackCommand !== undefined) return `, or run ${first.deployment.rollbackCommand}`;
+  if (failedUpdate?.updatedServices.length === 0) return "";
   if (command !== undefined) return `, or run ${command}`;
   // A first deployment has no version to roll back to, and an automatic rollback has already happened.
   const isFirstVersion = tasks.length > 0 && tasks.every(({ specVersion }) => specVersion === 1);

@@ -5,6 +5,7 @@ import { findRolledBackVersion, imagesHeldByRejections } from "../../facts/servi
 import { isGoodVersion, lastGoodVersion } from "../../facts/services/rollouts.ts";
 import { hasReleasedResources } from "../../facts/services/tasks.ts";
 import { rollbackTarget, versionsOf } from "../../facts/services/versions.ts";
+import { versionsKeptForRollback } from "../../facts/stacks/deployments.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { blobsOf, shortReference, type StoredImage, totalBytes } from "../../model/services/image.ts";
 import { type State, versionKey } from "../../model/world.ts";
@@ -17,6 +18,7 @@ function essentialVersions(state: State): ReadonlySet<ServiceVersion> {
   const tasks = [...state.task.values()].filter((task) => !hasReleasedResources(state, task));
   const runs = [...state.run.values()].filter((run) => run.state === "running");
   const keys = [
+    ...versionsKeptForRollback(state),
     ...[...tasks, ...runs].map(({ serviceId, specVersion }) => versionKey(serviceId, specVersion)),
     ...[...state.service.values()].flatMap((service) =>
       [service.version, ...rollbackChoices(state, service)].map((version = 0) => versionKey(service.id, version)),

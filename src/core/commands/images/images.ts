@@ -6,6 +6,7 @@ import { optionalField } from "../../base/optional-field.ts";
 import { missingImages } from "../../facts/cluster/missing-items.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
 import { imagesAfterRemoval, imagesHeldByRejections } from "../../facts/services/rolled-back-images.ts";
+import { versionsKeptForRollback } from "../../facts/stacks/deployments.ts";
 import { droppedImagesOf } from "../../facts/stacks/removed-needs.ts";
 import type { MissingImage, MissingItem } from "../../model/cluster/restore.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
@@ -138,7 +139,7 @@ export function removeImage(selector: ImageSelector): Command<readonly StoredIma
 export function recordRejections(
   state: State,
   removed: readonly Service[],
-  { isConfined }: CommandContext,
+  { isConfined }: Pick<CommandContext, "isConfined">,
 ): readonly Change[] {
   return imagesAfterRemoval(state, removed)
     .filter(({ stack }) => stack !== undefined || isConfined !== true)
@@ -196,10 +197,11 @@ type ImageUse = { readonly reference: string; readonly spec: ServiceSpec; readon
 
 export function imageUses(state: State): readonly ImageUse[] {
   const volumes = [...state.volume.values()].filter(({ folder }) => folder !== undefined);
+  const kept = versionsKeptForRollback(state);
   return [...state.serviceVersion.values()].flatMap((version) => {
     const { serviceId, spec } = version;
-    // A removed service's versions remain until its last container is gone, but they start no new tasks.
-    if (!state.service.has(serviceId)) return [];
+    // A removed service's versions remain until its last container is gone, but only a rollback starts new tasks.
+    if (!state.service.has(serviceId) && !kept.has(version.id)) return [];
     const { container } = spec.template;
     const references = [container.image, ...storedFoldersOf(container), ...sentFoldersOf(volumes, container)].filter(
       isClusterImage,

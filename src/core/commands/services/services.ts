@@ -265,7 +265,7 @@ export function applyRollback(
 }
 
 /** Throws `conflict` if the version needs a volume, a secret or an image that has been removed. */
-export function checkNothingRemoved(state: State, service: Service, version: number): void {
+export function checkNothingRemoved(state: State, service: Pick<Service, "id" | "name">, version: number): void {
   const removed = removedNeedOf(state, state.serviceVersion.get(versionKey(service.id, version)));
   if (removed === undefined) return;
   const [need, hint] = {

@@ -5,6 +5,7 @@ import { currentVersion } from "../../facts/services/current-version.ts";
 import { findRolledBackVersion } from "../../facts/services/rolled-back-images.ts";
 import { isGoodVersion, isRejected, phaseOf } from "../../facts/services/rollouts.ts";
 import { versionsOf } from "../../facts/services/versions.ts";
+import { versionsKeptForRollback } from "../../facts/stacks/deployments.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { VERSION_HISTORY_LIMIT } from "../../model/records.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
@@ -121,8 +122,9 @@ function versionsToDelete(state: State, service: Service, versions: readonly Ser
   const rollout = state.rollout.get(service.id);
   if (rollout !== undefined) neededVersions.add(rollout.toVersion).add(rollout.fromVersion);
   for (const task of state.task.values()) if (task.serviceId === service.id) neededVersions.add(task.specVersion);
+  const kept = versionsKeptForRollback(state);
   return versions
-    .filter((version) => !neededVersions.has(version.version))
+    .filter(({ id, version }) => !neededVersions.has(version) && !kept.has(id))
     .slice(0, excessCount)
     .map((version) => version.id);
 }

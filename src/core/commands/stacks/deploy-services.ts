@@ -1,11 +1,9 @@
 // Creates, updates and removes a stack's services during a deployment. Pure.
 
-import { byName } from "../../base/compare.ts";
 import { DavitError } from "../../base/errors.ts";
 import { itemsMissingAfterRestore } from "../../facts/cluster/missing-items.ts";
 import { currentVersion, specOf } from "../../facts/services/current-version.ts";
 import { mainServiceOf } from "../../facts/services/sidecars.ts";
-import { routeKey } from "../../model/network/ingress.ts";
 import { matchesPortSpec, type PublishedPort } from "../../model/network/published-port.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { deployedMode } from "../../model/scale.ts";
@@ -16,7 +14,6 @@ import type { State } from "../../model/world.ts";
 import { canResize } from "../../plan/rollout/resize.ts";
 import { type CommandContext, standardEvent } from "../base/command.ts";
 import { describeDigestChange, shouldResolveTag, nextImageDigest, nextTemplateHash } from "../images/image-digests.ts";
-import { recordRejections } from "../images/images.ts";
 import { releaseAddress, needsVirtualAddress } from "../network/service-address.ts";
 import {
   describeModeChange,
@@ -95,7 +92,6 @@ function createService(deploy: DeployContext, spec: ServiceSpec): void {
     ...newService(id, spec, context.nowMs),
     ...(needsVirtualAddress(spec) ? { address: deploy.allocateAddress() } : {}),
     ...portsOf(deploy, spec),
-    ...(takesOverRoutes(deploy.state, spec) && { takesOverRoutes: true }),
     ...(isJobMode(spec.mode) ? { job: { suspended: false, requestedRunCount: 0 } } : {}),
   });
   deploy.warnings.push(...hostFolderWarnings(deploy.state, spec));
@@ -110,13 +106,6 @@ function createService(deploy: DeployContext, spec: ServiceSpec): void {
   ].join(", ");
   changeSet.addEvent(standardEvent("service.created", record, description));
   addStep(deploy, "create", "service", spec.name, description, "service.created");
-}
-
-function takesOverRoutes(state: State, { stack, ingress = [] }: ServiceSpec): boolean {
-  const keys = new Set(ingress.map(routeKey));
-  const hasRoute = (service: Service): boolean =>
-    service.stack === stack && (specOf(state, service).ingress ?? []).some((route) => keys.has(routeKey(route)));
-  return keys.size > 0 && state.service.values().some(hasRoute);
 }
 
 /** Returns the names of the existing services whose tasks the deployment replaces. */
@@ -160,7 +149,8 @@ function updateServiceIfChanged(deploy: DeployContext, service: Service, spec: S
   const force = followsDependency || runsAgain || deploy.isForced === true;
   const imageDigest = nextImageDigest(current, spec, context, force);
   const isNewVersion = !hasSameSpec(current, spec, context.hash) || imageDigest !== current.imageDigest;
-  if (!isNewVersion && modeChange === undefined && !force && service.stopped !== true) return false;
+  if (!isNewVersion && modeChange === undefined && !force && (service.stopped ?? service.leaving) === undefined)
+    return false;
   const description = joinDifferences([
     ...describeDigestChange(current, { spec, imageDigest }),
     ...(isNewVersion ? describeSpecChange(current.spec, spec) : []),
@@ -169,13 +159,14 @@ function updateServiceIfChanged(deploy: DeployContext, service: Service, spec: S
     ...(runsAgain ? ["runs again, because it has not completed"] : []),
     ...(deploy.isForced === true ? ["all tasks replaced (--force)"] : []),
     ...(service.stopped === true ? ["started"] : []),
+    ...(service.leaving === undefined ? [] : ["it stays in the stack"]),
   ]);
   if (isNewVersion || force) deploy.warnings.push(...hostFolderWarnings(state, spec, service));
   const change = { createsVersion: isNewVersion, force, reason: description };
   const next = applySpec(
     state,
     changeSet,
-    withAddressAndPorts(deploy, withoutStoppedFlag(service), spec),
+    withAddressAndPorts(deploy, withoutLeaving(withoutStoppedFlag(service)), spec),
     spec,
     change,
     context,
@@ -208,17 +199,8 @@ function portsOf({ ports }: DeployContext, { name }: ServiceSpec): Pick<Service,
   return assignedPorts === undefined ? {} : { ports: assignedPorts };
 }
 
-export function removeServicesExcept(deploy: DeployContext, namesToKeep: ReadonlySet<string>): void {
-  const removedServices = [...deploy.state.service.values()].filter(
-    (service) => service.stack === deploy.stack && !namesToKeep.has(service.name),
-  );
-  deploy.changeSet.addChanges(recordRejections(deploy.state, removedServices, deploy.context));
-  for (const service of removedServices.sort(byName)) {
-    deploy.changeSet.remove("service", service);
-    releaseAddress(deploy.changeSet, service);
-    deploy.changeSet.addEvent(standardEvent("service.removed", service, "its tasks stop"));
-    addStep(deploy, "remove", "service", service.name, "its tasks stop", "service.removed", true);
-  }
+export function withoutLeaving({ leaving: _leaving, ...service }: Service): Service {
+  return service;
 }
 
 /** Returns the specifications of all services outside the stack. */

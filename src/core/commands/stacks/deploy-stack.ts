@@ -7,6 +7,8 @@ import { DavitError } from "../../base/errors.ts";
 import { dashboardOf } from "../../facts/access/dashboard.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { findKeptImage, keptImageWarnings } from "../../facts/services/rolled-back-images.ts";
+import { historyChanges } from "../../facts/stacks/deployment-history.ts";
+import { deploymentsOf } from "../../facts/stacks/deployments.ts";
 import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
 import type { MissingItem } from "../../model/cluster/restore.ts";
 import { namedConfigsOf } from "../../model/services/named-config.ts";
@@ -42,12 +44,7 @@ import {
   patternTokenWarnings,
 } from "../warnings/deploy-warnings.ts";
 import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
-import {
-  deployService,
-  servicesWithChangedTemplate,
-  removeServicesExcept,
-  specsOutsideStack,
-} from "./deploy-services.ts";
+import { deployService, servicesWithChangedTemplate, specsOutsideStack } from "./deploy-services.ts";
 import {
   deployVolume,
   mayHaveOtherStacksData,
@@ -59,7 +56,9 @@ import {
   withoutOldDataOfKeptVolumes,
 } from "./deploy-volumes.ts";
 import { type DeployContext, addStep } from "./deployment.ts";
+import { finishDeployment } from "./finish-deployment.ts";
 import { withPreviousFiles } from "./previous-files.ts";
+import { removeAtOnce } from "./remove-services.ts";
 import { removeSecrets, removeUnlistedSecrets, resolveSecrets } from "./stack-secrets.ts";
 
 export type DeployResult = {
@@ -107,7 +106,7 @@ function deployScope(
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
     for (const service of complete.services) deployService(deploy, service, allServices);
-    if (isWhole) removeUnlistedServicesAndNetworks(deploy, spec);
+    finishDeployment(deploy, spec, isWhole);
     const outcome = deploy.changeSet.finish(undefined);
     const warnings = [
       ...(isWhole ? unlistedVolumeWarnings(state, spec) : missingDependencyWarnings(spec.services, allServices)),
@@ -129,18 +128,12 @@ function deployScope(
   };
 }
 
-/** Returns the stack's deployed services that `spec` does not have. */
+/** Returns the stack's deployed services that `spec` does not have, except those that have left its file. */
 function unlistedServices(state: State, spec: StackSpec): readonly ServiceSpec[] {
   return [...state.service.values()]
     .filter((service) => service.stack === spec.name && !spec.services.some(({ name }) => name === service.name))
+    .filter(({ leaving }) => leaving === undefined)
     .map((service) => specOf(state, service));
-}
-
-function removeUnlistedServicesAndNetworks(deploy: DeployContext, spec: StackSpec): void {
-  // The temporary jobs of `davit run` (`oneOffSourceId`) are not in the Compose file, but must not be removed.
-  const oneOffs = [...deploy.state.service.values()].filter(({ oneOffSourceId }) => oneOffSourceId !== undefined);
-  removeServicesExcept(deploy, new Set([...spec.services, ...oneOffs].map((service) => service.name)));
-  removeNetworks(deploy, new Set(spec.networks.map((network) => network.name)));
 }
 
 /** Whether a service or secret that was lost in a restore of the coordinator belongs to this stack. */
@@ -189,7 +182,7 @@ function sharedVolumeWarnings(state: State, spec: StackSpec, stackServices: read
   return spec.services.flatMap((service) => globalVolumeWarnings(state, service, services, spec.volumes));
 }
 
-export function checkRoutes(state: State, { name, services }: StackSpec): void {
+export function checkRoutes(state: State, { name, services }: Pick<StackSpec, "name" | "services">): void {
   throwIfInvalid(`deploy ${name}`, [
     ...findDashboardConflicts(services, dashboardOf(state)),
     ...validateCertificateReferences(services, state),
@@ -299,7 +292,8 @@ export function removeStack(input: {
       allocateAddress: createAddressAllocator(state),
       ports: new Map(),
     };
-    removeServicesExcept(deploy, new Set());
+    removeAtOnce(deploy, [...state.service.values().filter(({ stack }) => stack === input.name)]);
+    deploy.changeSet.addChanges(historyChanges(deploymentsOf(state, input.name), []));
     removeNetworks(deploy, new Set());
     const volumes = [...state.volume.values()].filter((volume) => volume.stack === input.name);
     const earlierData = volumesFromBeforePreview(deploy, volumes);

@@ -3,6 +3,7 @@
 
 import type { DeployStepView } from "#contract/services/stacks.ts";
 import { DavitError } from "../../base/errors.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 import type { PublishedPort } from "../../model/network/published-port.ts";
 import type { Network, Volume } from "../../model/records.ts";
 import type { NetworkSpec, VolumeSpec } from "../../model/services/service-spec.ts";
@@ -26,6 +27,11 @@ export type DeployContext = {
   /** The published ports that were assigned to each service, by service name. */
   readonly ports: ReadonlyMap<string, readonly PublishedPort[]>;
 };
+
+/** Returns the state with the changes that the deployment has collected so far. */
+export function stateSoFar({ state, changeSet }: Pick<DeployContext, "state" | "changeSet">): State {
+  return stateAfter(state, changeSet.finish(undefined).changes);
+}
 
 export function nameTakenError(resourceKind: string, name: string, owner: string | undefined): DavitError {
   const ownership = owner === undefined ? "belongs to no stack" : `belongs to stack ${owner}`;
@@ -53,7 +59,7 @@ export function addStepWithEvent(
 }
 
 export function addStep(
-  deploy: DeployContext,
+  deploy: Pick<DeployContext, "steps">,
   kind: DeployStepView["kind"],
   resourceKind: DeployStepView["subject"]["kind"],
   name: string,

@@ -1,22 +1,34 @@
-// Rolls back the last deployment of a stack in one commit. Each service that got a new version in that deployment
-// returns to its previous version. Versions belong to the same deployment if they have the same creation time. A failed
-// migration and the updates that wait for it go back together, even if they are from different deployments. Pure.
+// Returns a stack to its last good deployment in one commit. Changed services go back to their versions, removed ones
+// return, and added ones are removed. rollback-goal.ts decides which versions those are. Pure.
 
-import type { DeployStepView } from "#contract/services/stacks.ts";
 import { byName } from "../../base/compare.ts";
 import { DavitError } from "../../base/errors.ts";
-import { servicesAwaiting } from "../../facts/services/completion.ts";
-import { currentVersion } from "../../facts/services/current-version.ts";
-import { isPausedByFailure } from "../../facts/services/rollouts.ts";
-import { rollbackTarget, versionsOf } from "../../facts/services/versions.ts";
+import { currentVersion, specOf } from "../../facts/services/current-version.ts";
+import { migrationWarnings } from "../../facts/stacks/completed-migrations.ts";
+import { currentHistoryOf } from "../../facts/stacks/deployment-history.ts";
+import { deploymentToUndo, servicesOfStack } from "../../facts/stacks/deployments.ts";
+import { neededFrom } from "../../facts/stacks/leaving-services.ts";
+import {
+  type GoalService,
+  type RollbackGoal,
+  rollbackGoalOf,
+  withWaitingUpdates,
+} from "../../facts/stacks/rollback-goal.ts";
 import { rollbackWarnings } from "../../facts/stacks/rollback-warnings.ts";
-import type { Service } from "../../model/records.ts";
+import { dataOf } from "../../facts/volumes/task-data.ts";
+import type { Service, ServiceVersion } from "../../model/records.ts";
 import { isRunSkipped } from "../../model/scale.ts";
+import type { Deployment } from "../../model/services/deployment.ts";
+import { shortReference } from "../../model/services/image.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
-import type { Command } from "../base/command.ts";
+import { type Command, standardEvent } from "../base/command.ts";
 import { checkEditedFiles, editedFileWarnings } from "../checks/check-edited-files.ts";
+import { findIngressConflicts } from "../checks/check-ingress.ts";
+import { throwIfInvalid } from "../checks/validation-error.ts";
 import { describeDigestChange } from "../images/image-digests.ts";
+import { assignPublishedPorts } from "../network/published-ports.ts";
+import { createAddressAllocator, reclaimAddress } from "../network/service-address.ts";
 import { describeSpecChange, joinDifferences } from "../services/describe-change.ts";
 import {
   applyRollback,
@@ -26,62 +38,214 @@ import {
   alreadyBackNote,
 } from "../services/services.ts";
 import { writtenFileWarnings } from "../volumes/volume-edits.ts";
-import type { DeployResult } from "./deploy-stack.ts";
+import { deployNetwork } from "./deploy-networks.ts";
+import { specsOutsideStack, withoutLeaving } from "./deploy-services.ts";
+import { checkRoutes, type DeployResult } from "./deploy-stack.ts";
+import { addStep, type DeployContext, nameTakenError, stateSoFar } from "./deployment.ts";
+import { deploymentChanges } from "./record-deployment.ts";
+import { removeLast } from "./remove-services.ts";
+import { returningService } from "./return-service.ts";
 
-/** Throws `not_found` for an unknown stack, and `conflict` if no service can be rolled back. */
-export function rollbackStack(name: string): Command<DeployResult> {
+export type RollbackResult = DeployResult & {
+  readonly returnsTo?: Pick<Deployment, "number" | "createdAtMs">;
+  /** What the rollback would also do with the user's consent. */
+  readonly needsConsent: readonly string[];
+};
+
+/**
+ * With `hasConsent`, it also undoes earlier changes, and removes added services that have data. Throws `not_found` for
+ * an unknown stack, and `conflict` if there is nothing to roll back.
+ */
+export function rollbackStack(stack: string, hasConsent = false): Command<RollbackResult> {
   return (state, context) => {
-    const deployed = servicesToRollBack(state, name);
-    const services = servicesOfStack(state, name);
-    checkEditedFiles(state, name, services);
-    const changeSet = new ChangeSet();
-    const steps: DeployStepView[] = [];
-    const warnings = [...editedFileWarnings(state, services)];
-    const reverted: Service[] = [];
-    for (const service of deployed.filter(({ isAutoRollback }) => isAutoRollback !== true)) {
-      const target = rollbackTarget(state, service);
-      if (target === undefined) {
-        warnings.push(`${service.name} is not rolled back, because it has no previous version`);
-        continue;
-      }
-      if (target.version !== service.previousVersion)
-        warnings.push(`version ${service.previousVersion} of ${service.name} is skipped, because it failed`);
-      const current = currentVersion(state, service);
-      warnings.push(
-        ...rollbackWarnings(current.spec, target.spec),
-        ...writtenFileWarnings(state, current.spec, target.spec),
-      );
-      checkNothingRemoved(state, service, target.version);
-      const next = applyRollback(state, changeSet, service, target.version, context);
-      reverted.push(next);
-      steps.push({
-        kind: "update",
-        subject: { kind: "service", name: service.name },
-        description: joinDifferences([
-          `version ${service.version} → ${target.version}${isRunSkipped(next) ? " (it has completed, and does not run again)" : ""}`,
-          ...describeDigestChange(current, target),
-          ...describeSpecChange(current.spec, target.spec),
-        ]),
-        eventType: "service.rolled_back",
-        replacesTasks: current.templateHash !== target.templateHash,
-      });
-    }
-    for (const service of deployed.filter(({ isAutoRollback }) => isAutoRollback)) {
-      reverted.push(addRollbackConfirmation(state, changeSet, service));
-      const subject = { kind: "service", name: service.name } as const;
-      steps.push({ kind: "unchanged", subject, description: alreadyBackNote(service), replacesTasks: false });
-    }
-    if (steps.length === 0) throw nothingToRollBackError(name);
-    restartDependents(state, changeSet, reverted, context);
-    return changeSet.finish({ stack: name, steps, warnings });
+    const services = servicesOfStack(state, stack);
+    if (services.length === 0)
+      throw new DavitError("not_found", `there is no stack '${stack}'`, { hint: "list the stacks: davit stack ls" });
+    checkEditedFiles(state, stack, services);
+    const history = currentHistoryOf(state, stack);
+    const goal = rollbackGoalOf(state, history, hasConsent);
+    if (goal === undefined) throw nothingToRollBackError(stack, "it has had no deployment before this one");
+    const deploy: DeployContext = {
+      state,
+      context,
+      stack,
+      changeSet: new ChangeSet(),
+      steps: [],
+      warnings: [...editedFileWarnings(state, services)],
+      servicesToRestart: new Set(),
+      allocateAddress: createAddressAllocator(state),
+      ports: new Map(),
+    };
+    const changed = restoreServices(deploy, goal, deploymentToUndo(history));
+    const added = services.filter(({ id }) => !goal.services.some((one) => one.id === id));
+    const withData = hasConsent ? [] : added.filter((service) => keepsOwnData(deploy, service, changed));
+    const needsConsent = [
+      ...goal.keptChanges,
+      ...withData.map(({ name }) => `remove ${name}, which has data (the data stays)`),
+    ];
+    const unwanted = added.filter((service) => !withData.includes(service));
+    const removed = removeLast(deploy, unwanted, changed, new Set(goal.networks.map(({ name }) => name)));
+    if (deploy.steps.length + needsConsent.length === 0)
+      throw nothingToRollBackError(stack, "its last deployment is already rolled back");
+    const after = stateSoFar(deploy);
+    restartDependents(
+      { ...state, service: new Map([...after.service].filter(([id]) => state.service.has(id))) },
+      deploy.changeSet,
+      changed,
+      context,
+    );
+    const { number, createdAtMs } = goal.deployment ?? {};
+    const details = {
+      isRollback: true,
+      isWhole: true,
+      removed,
+      ...(number !== undefined && { returnsTo: number }),
+    } as const;
+    deploy.changeSet.addChanges(deploymentChanges(state, after, stack, context, details));
+    return deploy.changeSet.finish({
+      stack,
+      steps: deploy.steps,
+      warnings: [...deploy.warnings, ...migrationWarnings(state, changed)],
+      needsConsent,
+      ...(number !== undefined && createdAtMs !== undefined && { returnsTo: { number, createdAtMs } }),
+    });
   };
+}
+
+/** Returns the new records of the services that go back, return, or have gone back by themselves. */
+function restoreServices(
+  deploy: DeployContext,
+  goal: RollbackGoal,
+  undone: Deployment | undefined,
+): readonly Service[] {
+  const { state, changeSet } = deploy;
+  const missing = goal.services.filter(({ id }) => !state.service.has(id));
+  const changed = [...returnServices(deploy, missing, goal)];
+  for (const wanted of goal.services.toSorted(byName)) {
+    const service = state.service.get(wanted.id);
+    if (service === undefined) continue;
+    const wasChanged = undone?.services.some(({ id, isChanged }) => id === service.id && isChanged) === true;
+    if (service.version !== wanted.version) changed.push(revertService(deploy, withoutLeaving(service), wanted));
+    else if (
+      service.leaving !== undefined &&
+      (goal.deployment !== undefined || undone?.removed.some(({ id }) => id === service.id))
+    ) {
+      changeSet.replace("service", service, withoutLeaving(service));
+      changeSet.addEvent(standardEvent("service.updated", service, "it stays in the stack"));
+      addStep(deploy, "update", "service", service.name, "it stays in the stack", "service.updated");
+    } else if (service.isAutoRollback === true && wasChanged && !isFailedRollback(service)) {
+      changed.push(addRollbackConfirmation(state, changeSet, service));
+      addStep(deploy, "unchanged", "service", service.name, alreadyBackNote(service));
+    }
+  }
+  const specs = changed.map((service) => currentVersion(state, service).spec);
+  for (const network of goal.networks)
+    if (
+      !state.network.values().some(({ name }) => name === network.name) &&
+      specs.some(({ template }) => template.networks.some((one) => one.network === network.name))
+    )
+      deployNetwork(deploy, network);
+  return changed;
+}
+
+function isFailedRollback({ version, previousVersion = 0 }: Service): boolean {
+  return previousVersion < version;
+}
+
+function revertService(deploy: DeployContext, service: Service, wanted: GoalService): Service {
+  const { state, changeSet, context } = deploy;
+  const [current, target] = [currentVersion(state, service), requireVersion(state, wanted)];
+  if (wanted.skippedVersion !== undefined && wanted.skippedVersion !== service.version)
+    deploy.warnings.push(`version ${wanted.skippedVersion} of ${service.name} is skipped, because it failed`);
+  deploy.warnings.push(
+    ...rollbackWarnings(current.spec, target.spec),
+    ...writtenFileWarnings(state, current.spec, target.spec),
+  );
+  checkNothingRemoved(state, service, target.version);
+  const next = applyRollback(state, changeSet, service, target.version, context);
+  const description = joinDifferences([
+    `version ${service.version} → ${target.version}${isRunSkipped(next) ? " (it has completed, and does not run again)" : ""}`,
+    ...describeDigestChange(current, target),
+    ...describeSpecChange(current.spec, target.spec),
+  ]);
+  addStep(
+    deploy,
+    "update",
+    "service",
+    service.name,
+    description,
+    "service.rolled_back",
+    current.templateHash !== target.templateHash,
+  );
+  return next;
+}
+
+/** Brings removed services back. Other stacks may have taken their names, routes and ports since. */
+function returnServices(
+  deploy: DeployContext,
+  missing: readonly GoalService[],
+  goal: RollbackGoal,
+): readonly Service[] {
+  if (missing.length === 0) return [];
+  const { state, context, changeSet, stack, allocateAddress } = deploy;
+  const specs = missing.map((wanted) => requireVersion(state, wanted).spec);
+  const others = specsOutsideStack(state, stack);
+  throwIfInvalid(`roll back ${stack}`, findIngressConflicts(specs, others, context.hasDnsHook === true));
+  checkRoutes(state, { name: stack, services: specs });
+  const lastRecords = missing.flatMap(({ id, lastRecord }) => (lastRecord ? [[id, lastRecord] as const] : []));
+  const allSpecs = goal.services.map((wanted) => requireVersion(state, wanted).spec);
+  const withReturned = { ...state, service: new Map([...state.service, ...lastRecords]) };
+  const ports = assignPublishedPorts(withReturned, stack, allSpecs, context);
+  return missing.map((wanted) => {
+    const owner = others.find(({ name }) => name === wanted.name);
+    if (owner !== undefined) throw nameTakenError("service", wanted.name, owner.stack);
+    checkNothingRemoved(state, wanted, wanted.version);
+    const version = requireVersion(state, wanted);
+    const description = `it returns with version ${wanted.version}, ${shortReference(version.spec.template.container.image)}`;
+    const change = { nowMs: context.nowMs, reason: `rolled back by request: ${description}`, allocateAddress };
+    const record = returningService(state, version, wanted.lastRecord, change);
+    const service = changeSet.create("service", {
+      ...record,
+      ...(ports.has(wanted.name) && { ports: ports.get(wanted.name) ?? [] }),
+    });
+    changeSet.addChanges(reclaimAddress(state, service));
+    changeSet.addEvent(standardEvent("service.created", service, description));
+    addStep(deploy, "create", "service", service.name, description, "service.created");
+    return service;
+  });
+}
+
+/** Throws `conflict` if the version is gone. */
+function requireVersion(state: State, { id, name, version }: GoalService): ServiceVersion {
+  const stored = state.serviceVersion.get(versionKey(id, version));
+  if (stored !== undefined) return stored;
+  throw new DavitError("conflict", `cannot roll back ${name}: its version ${version} is no longer stored`, {
+    hint: "deploy the earlier Compose file",
+  });
+}
+
+/** A service whose data, port or name a returning one needs cannot stay. */
+function keepsOwnData(deploy: DeployContext, service: Service, changed: readonly Service[]): boolean {
+  const { state } = deploy;
+  const after = stateSoFar(deploy);
+  if (service.leaving !== undefined || changed.some((one) => neededFrom(state, after, service, one) !== undefined))
+    return false;
+  const { mounts } = specOf(state, service).template.container;
+  const isWritable = (target: string): boolean =>
+    !mounts.some((one) => one.target === target && "readOnly" in one && one.readOnly);
+  return dataOf(state, service).some(
+    ({ kind, target, isAwaited }) => isWritable(target) && (isAwaited || kind !== "volume"),
+  );
 }
 
 /** Returns the command line that undoes the failed update of a service, and the updates that wait for its completion. */
 export function rollbackCommandFor(state: State, service: Service): string {
   const { stack } = service;
   const group = withWaitingUpdates(state, service);
-  if (stack !== undefined && group.length > 1 && servicesToRollBack(state, stack).some(({ id }) => id === service.id))
+  const undone = stack === undefined ? undefined : deploymentToUndo(currentHistoryOf(state, stack));
+  const changed = undone?.services.filter(({ isChanged }) => isChanged) ?? [];
+  const isOfLastDeployment = changed.some(({ id }) => group.some((one) => one.id === id));
+  if (isOfLastDeployment && (group.length > 1 || changed.length + (undone?.removed.length ?? 0) > 1))
     return `davit stack rollback ${stack}`;
   // The waiting services go first, because the rollback of their dependency could let them start.
   return group
@@ -90,63 +254,7 @@ export function rollbackCommandFor(state: State, service: Service): string {
     .join(" && ");
 }
 
-function servicesToRollBack(state: State, stack: string): readonly Service[] {
-  const deployed = servicesOfLastDeployment(state, stack);
-  const groups = [...state.service.values()]
-    .filter((service) => {
-      const rollout = state.rollout.get(service.id);
-      return (
-        service.stack === stack && rollout !== undefined && isPausedByFailure(rollout) && isUnproven(state, service)
-      );
-    })
-    .map((service) => withWaitingUpdates(state, service))
-    .filter((group) => group.some((service) => deployed.includes(service)));
-  return [...new Set([...deployed, ...groups.flat()])].sort(byName);
-}
-
-/** Returns the service, then those whose update waits for it to complete, and then those that wait for these. */
-function withWaitingUpdates(state: State, awaited: Service): readonly Service[] {
-  const blocked = [...state.service.values()].filter(
-    (service) =>
-      service.stack === awaited.stack &&
-      state.rollout.get(service.id)?.isBlocked === true &&
-      isUnproven(state, service),
-  );
-  const waiting = new Set(servicesAwaiting(state, awaited).filter((service) => blocked.includes(service)));
-  for (const { name } of waiting)
-    for (const other of blocked)
-      if (currentVersion(state, other).spec.dependsOn?.some(({ service }) => service === name)) waiting.add(other);
-  return [awaited, ...waiting];
-}
-
-/** Whether the service was updated to a version that has not become stable. */
-function isUnproven(state: State, service: Service): boolean {
-  return !service.isRollback && service.previousVersion !== undefined && !currentVersion(state, service).stable;
-}
-
-/** The temporary jobs of `davit run` (`oneOffSourceId`) are left out. */
-function servicesOfStack(state: State, stack: string): readonly Service[] {
-  const services = [...state.service.values()].filter(
-    (service) => service.stack === stack && service.oneOffSourceId === undefined,
-  );
-  if (services.length === 0)
-    throw new DavitError("not_found", `there is no stack '${stack}'`, { hint: "list the stacks: davit stack ls" });
-  return services;
-}
-
-/** Returns the services that the stack's last deployment has changed, unless a user has undone that. */
-function servicesOfLastDeployment(state: State, stack: string): readonly Service[] {
-  const services = servicesOfStack(state, stack);
-  const deployedAtMs = Math.max(...services.map(({ id }) => versionsOf(state, id).at(-1)?.createdAtMs ?? 0));
-  return services.filter(
-    ({ id, version, previousVersion = 0, isAutoRollback }) =>
-      state.serviceVersion.get(versionKey(id, isAutoRollback ? previousVersion : version))?.createdAtMs ===
-      deployedAtMs,
-  );
-}
-
-function nothingToRollBackError(stack: string): DavitError {
-  const reason = "its last deployment is already rolled back, or it only added or removed services";
+function nothingToRollBackError(stack: string, reason: string): DavitError {
   return new DavitError("conflict", `cannot roll back ${stack}: ${reason}`, {
     hint: "davit rollout history SERVICE lists a service's versions, and davit service rollback SERVICE --to N returns to one",
   });

@@ -5,15 +5,17 @@ import { idSourceFrom } from "../../base/ids.ts";
 import { optionalField } from "../../base/optional-field.ts";
 import { type Secret, secretUses } from "../../model/access/secret.ts";
 import type { State } from "../../model/world.ts";
+import { versionsKeptForRollback } from "../stacks/deployments.ts";
 
 /** A secret belongs to a stack only if no other stack's version uses it. Its times are those of its versions. */
 export function retainedSecretsOf(state: State): readonly Secret[] {
   const names = new Set(state.secret.values().map(({ name }) => name));
+  const kept = versionsKeptForRollback(state);
   const uses = state.serviceVersion
     .values()
-    // The versions of a removed service, and of `davit run`, end with their tasks.
-    .filter(
-      ({ serviceId }) => state.service.has(serviceId) && state.service.get(serviceId)?.oneOffSourceId === undefined,
+    // The versions of `davit run` end with their tasks. So do those of a removed service that no rollback needs.
+    .filter(({ id, serviceId }) =>
+      state.service.has(serviceId) ? state.service.get(serviceId)?.oneOffSourceId === undefined : kept.has(id),
     )
     .flatMap(({ spec, createdAtMs }) =>
       secretUses(spec.template.container).map(({ secret, value = "" }) => ({

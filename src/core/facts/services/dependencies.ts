@@ -9,9 +9,10 @@ import type { Rollout } from "../../model/services/rollout.ts";
 import { type Dependency, isJobMode } from "../../model/services/service-spec.ts";
 import { versionKey, type World } from "../../model/world.ts";
 import { isOfflineEdgeNode } from "../nodes/nodes.ts";
+import { hasGoneBackAlone } from "../stacks/same-deployment.ts";
 import { findFailedAttempt, slotsOf, upToDateTasks, wasCancelledFor } from "./completion.ts";
 import { deploymentKey, runsOf } from "./jobs.ts";
-import { isPaused } from "./rollouts.ts";
+import { currentRolloutOf, isPaused } from "./rollouts.ts";
 import { hasFailed, isTaskUpToDate, isCompleted, isHealthy, isOnLostNode, isOverdue } from "./tasks.ts";
 
 /** A dependency that blocks a service, and the reason. */
@@ -20,7 +21,15 @@ export type UnmetDependency = {
   readonly reason: string;
   /** Set if the dependency will not complete unless it is deployed again. */
   readonly isCancelled?: true;
+  /** Set if the wait ends at this time, whatever the dependency does. */
+  readonly untilMs?: number;
 };
+
+/**
+ * How long an update waits for a changed dependency to become healthy, although its condition only asks for a start.
+ * The dependency's health check may need the new version of the service that waits.
+ */
+const MAX_HEALTH_WAIT_MS = 120_000;
 
 /** The longest time that the planner lets a rollback wait. A rollback is urgent, and a dependency may hang. */
 export const MAX_ROLLBACK_WAIT_MS = 60_000;
@@ -39,6 +48,7 @@ export function unmetDependency(
   service: Service,
   version: ServiceVersion,
   tasks: readonly Task[],
+  nowMs = Number.NEGATIVE_INFINITY,
 ): UnmetDependency | undefined {
   const { dependsOn = [] } = version.spec;
   if (service.stopped === true || isRunSkipped(service)) return undefined;
@@ -53,6 +63,12 @@ export function unmetDependency(
       const reason = `its dependency ${blocker.name} was ${blocker.stopped === true ? "stopped" : "rolled back"} before it completed`;
       return { blocker, reason, isCancelled: true };
     }
+    if (required && !version.stable && hasGoneBackAlone(world.state, blocker, service))
+      return {
+        blocker,
+        reason: `its dependency ${blocker.name} has gone back to version ${blocker.version}`,
+        isCancelled: true,
+      };
     // A restart, and an update whose dependency is optional, only keep their order with other changes.
     const isOnlyOrdered = version.stable || (!required && service.previousVersion !== undefined);
     const isPointless = service.previousVersion !== undefined && hasNothingToStart(world, blocker, dependency);
@@ -63,8 +79,27 @@ export function unmetDependency(
     if (!mustComplete && !(required && isFirstStart) && runsOnlyOnOfflineEdgeNodes(world, blocker)) continue;
     const reason = checkDependency(world, blocker, { ...dependency, required });
     if (reason !== undefined) return { blocker, reason: `waiting for its dependency ${blocker.name}: ${reason}` };
+    const isUpdate = required && !version.stable && service.previousVersion !== undefined;
+    const unproven =
+      isUpdate && dependency.condition === "service_started" ? unprovenChangeOf(world, blocker) : undefined;
+    if (unproven !== undefined && (unproven.untilMs ?? Infinity) > nowMs) return unproven;
   }
   return undefined;
+}
+
+/** A task that has started may be about to crash, and the old version of the service that waits still works. */
+function unprovenChangeOf(world: World, blocker: Service): UnmetDependency | undefined {
+  const { state } = world;
+  if (isJobMode(blocker.mode) || !isBeingUpdated(world, blocker)) return undefined;
+  const tasks = upToDateTasks(state, blocker).filter(({ desired }) => desired === "running");
+  if (tasks.length === 0 || tasks.some((task) => isHealthy(world, task) || isCompleted(state, task))) return undefined;
+  const reason = `waiting for its dependency ${blocker.name}: none of its tasks is healthy yet`;
+  if (tasks.some(({ id }) => hasFailed(state.taskStatus.get(id)))) return { blocker, reason };
+  return {
+    blocker,
+    reason,
+    untilMs: Math.min(...tasks.map(({ assignedAtMs = Infinity }) => assignedAtMs)) + MAX_HEALTH_WAIT_MS,
+  };
 }
 
 /** A service that sleeps or is stopped may have no task left. */
@@ -105,7 +140,7 @@ function mayRollbackWait(world: World, service: Service, tasks: readonly Task[])
 function hasVersionStarted(world: World, service: Service, version: ServiceVersion, tasks: readonly Task[]): boolean {
   if (isJobMode(service.mode))
     return world.state.job.get(service.id)?.deploymentKey === deploymentKey(service, version);
-  const rollout = currentRolloutOf(world, service);
+  const rollout = currentRolloutOf(world.state, service);
   if ((rollout?.progress?.done ?? 0) > 0) return true;
   if (rollout?.fromVersion !== undefined && SETTLED_STATES.has(rollout.state)) return true;
   // A task that has ended may be from an earlier deployment of the same template.
@@ -116,15 +151,9 @@ function hasVersionStarted(world: World, service: Service, version: ServiceVersi
   );
 }
 
-/** Returns the rollout of the service's last change, once the planner has started it. */
-function currentRolloutOf({ state }: World, { id, version, forceUpdateCount }: Service): Rollout | undefined {
-  const rollout = state.rollout.get(id);
-  return rollout?.toVersion === version && rollout.forceUpdateCount === forceUpdateCount ? rollout : undefined;
-}
-
 /** A job has no rollouts, and always counts as being updated. */
 function isBeingUpdated(world: World, service: Service): boolean {
-  const rollout = currentRolloutOf(world, service);
+  const rollout = currentRolloutOf(world.state, service);
   return rollout === undefined || !SETTLED_STATES.has(rollout.state);
 }
 
@@ -174,7 +203,7 @@ function checkServiceDependency(world: World, target: Service, { condition }: De
   const replicas = desiredReplicas(target);
   if (replicas === 0 || isRunSkipped(target)) return undefined;
   const tasks = upToDateTasks(state, target).filter(({ desired }) => desired === "running");
-  const rollout = currentRolloutOf(world, target);
+  const rollout = currentRolloutOf(world.state, target);
   const failedTasks = tasks.filter(
     ({ id }) => hasFailed(state.taskStatus.get(id)) || isOverdue(state.taskStatus.get(id)),
   );

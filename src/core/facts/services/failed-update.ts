@@ -2,8 +2,8 @@
 // services of its deployment. Pure.
 
 import type { Service, Task } from "../../model/records.ts";
-import { type State, versionKey } from "../../model/world.ts";
-import { currentVersion } from "./current-version.ts";
+import type { State } from "../../model/world.ts";
+import { deploymentOf } from "../stacks/same-deployment.ts";
 import { hasFailed } from "./tasks.ts";
 
 /** Returns the newest task of the failed version that has failed, or else one that was stopped before it was ready. */
@@ -21,11 +21,11 @@ export function failedTaskOfRollback(state: State, { id, isAutoRollback, previou
 }
 
 /** Returns the sorted names of the services that were updated together with the failed version, and have not gone back. */
-export function servicesLeftUpdated(state: State, { id, stack, previousVersion = 0 }: Service): readonly string[] {
-  const deployedAtMs = state.serviceVersion.get(versionKey(id, previousVersion))?.createdAtMs;
-  return [...state.service.values()]
-    .filter((other) => other.stack === stack && !other.isRollback && other.previousVersion !== undefined)
-    .filter((other) => currentVersion(state, other).createdAtMs === deployedAtMs)
-    .map(({ name }) => name)
-    .sort();
+export function servicesLeftUpdated(state: State, service: Service): readonly string[] {
+  return (deploymentOf(state, service, service.previousVersion ?? 0)?.services ?? [])
+    .filter(({ id, version, fromVersion = version }) => {
+      const isBlocked = state.rollout.get(id)?.isBlocked === true;
+      return fromVersion !== version && state.service.get(id)?.version === version && !isBlocked;
+    })
+    .map(({ name }) => name);
 }

@@ -13,6 +13,12 @@ import {
 import { type State, versionKey } from "../../model/world.ts";
 import { legacySupersedeCause } from "./legacy-texts.ts";
 
+/** Returns the rollout of the service's last change, once the planner has started it. */
+export function currentRolloutOf(state: State, { id, version, forceUpdateCount }: Service): Rollout | undefined {
+  const rollout = state.rollout.get(id);
+  return rollout?.toVersion === version && rollout.forceUpdateCount === forceUpdateCount ? rollout : undefined;
+}
+
 /** Whether the rollout waits for a user to resume it. */
 export function isPaused({ state }: Rollout): boolean {
   return state === "paused" || state === "rollback_paused";

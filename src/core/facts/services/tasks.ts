@@ -246,6 +246,13 @@ export function hasReleasedResources(state: State, task: Task): boolean {
   return task.desired !== "running" && hasTerminated(state.taskStatus.get(task.id));
 }
 
+/** Whether all failures of the task are from attempts that do not count, and another attempt follows or runs. */
+export function isExcused({ excusedAttempts }: Task, status: TaskStatus | undefined): boolean {
+  if (excusedAttempts === undefined || status === undefined || status.exhausted) return false;
+  const failures = failedAttempts(status) + Number(status.state === "running" && status.healthy === false);
+  return failures <= excusedAttempts;
+}
+
 /** Returns the number of failed attempts, excluding those that the host or the engine interrupted. */
 export function failedAttempts(status: TaskStatus | undefined): number {
   if (status === undefined) return 0;

@@ -23,6 +23,11 @@ export function serviceUses(state: State): ReadonlyMap<string, ReadonlySet<Servi
   return uses;
 }
 
+/** Returns the full names of the services that this one may use. */
+export function usedServiceNames(spec: ServiceSpec): readonly string[] {
+  return [...(spec.dependsOn ?? []).map(({ service }) => service), ...namedHosts(spec)];
+}
+
 function namedHosts({ stack, links = [], template: { container } }: ServiceSpec): readonly string[] {
   const { env, entrypoint = [], command = [] } = container;
   const hosts = [

@@ -52,7 +52,7 @@ export function findProjectDifference(
   const { project: recorded } = deployed;
   const relation = !isNamedAfterFolder ? "same" : recorded === undefined ? "unknown" : relationOf(recorded, project);
   if (relation === "same" || (outline !== undefined && isCopy(deployed, outline)))
-    return outline !== undefined && replacesAll(deployed.services, outline.services) ? "rewritten" : undefined;
+    return outline !== undefined && isRewritten(deployed, outline) ? "rewritten" : undefined;
   if (relation === "other") return "repository";
   const isElsewhere = recorded !== undefined && relation === "elsewhere";
   if (isElsewhere && (projectNameOf(recorded) !== projectNameOf(project) || deployed.services.length === 0))
@@ -139,4 +139,9 @@ function areEqualSets<Item>(first: readonly Item[], second: readonly Item[]): bo
 
 function replacesAll<Item>(before: readonly Item[], after: readonly Item[]): boolean {
   return before.length > 0 && after.length > 0 && !overlaps(before, after);
+}
+
+/** A file that keeps a route has only renamed its services. */
+function isRewritten(deployed: DeployedStack, { services, routes }: StackOutline): boolean {
+  return replacesAll(deployed.services, services) && !routes.some((route) => deployed.routes.includes(route));
 }

@@ -139,10 +139,10 @@ export function countedServices(
   isSelected: StackSelector,
 ): readonly (ServiceVersion & { readonly tasks: number })[] {
   // The temporary jobs of `davit run` (`oneOffSourceId`) do not count. Each ends with its client's connection, and the
-  // number of connections has its own limit.
-  const declared = [...state.service.values()].flatMap(({ id, stack, version, mode, oneOffSourceId }) => {
+  // number of connections has its own limit. Nor do leaving services count, so that a stack at its limit can rename one.
+  const declared = [...state.service.values()].flatMap(({ id, stack, version, mode, oneOffSourceId, leaving }) => {
     const current = state.serviceVersion.get(versionKey(id, version));
-    return current === undefined || oneOffSourceId !== undefined || !isSelected(stack)
+    return current === undefined || (oneOffSourceId ?? leaving) !== undefined || !isSelected(stack)
       ? []
       : [{ ...current, tasks: taskCountOf({ ...current.spec, mode }, state) }];
   });

@@ -65,6 +65,23 @@ export function defaultFailureResponse(
   return { kind: "rollback", version, writers: writers.filter(({ isActive, isHealthy }) => isActive && !isHealthy) };
 }
 
+/** The same rules for a new service, which has taken the place of `earlier`, the version of a removed one. */
+export function mayHaveNewerData(
+  view: ClusterView,
+  { tasks, version }: ServiceSnapshot,
+  earlier: ServiceVersion,
+): boolean {
+  const writers = tasks.filter((task) => mayHaveRun(task) && hasData(view, task));
+  if (writers.some(isStarting)) return true;
+  return (
+    !hasSameCodeAndData(version, earlier) &&
+    writers.some(
+      ({ status }) =>
+        status?.dataCheck === undefined || status.dataCheck.changedPath !== undefined || isUp(status.state),
+    )
+  );
+}
+
 function isStarting({ isActive, isHealthy, status }: EvaluatedTask): boolean {
   return isActive && !isHealthy && isUp(status?.state);
 }

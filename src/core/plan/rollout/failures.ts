@@ -1,5 +1,5 @@
 // Marks a rollout as failed if too many tasks have failed, or if it has made no progress for too long. The rollout then
-// pauses or rolls back. A failed version gets no new tasks, and a rollback is never rolled back. Pauses and the delay
+// pauses or rolls back. A failed version gets no new tasks, and only a user's rollback is ever undone. Pauses and the delay
 // between batches do not count towards the progress deadline. Pure.
 
 import type { TaskId } from "../../base/ids.ts";
@@ -108,7 +108,7 @@ export function handleUnservedPorts(
   return true;
 }
 
-function failureReason(view: ClusterView, task: EvaluatedTask | undefined): string {
+export function failureReason(view: ClusterView, task: EvaluatedTask | undefined): string {
   if (task?.status === undefined) return "too many of its tasks failed";
   const { record, status } = task;
   const exitCodeSuffix = status.exitCode === undefined ? "" : ` with exit code ${status.exitCode}`;
@@ -152,7 +152,10 @@ function failRollout(
       reason,
     );
   } else {
-    const warnings = rollbackWarnings(snapshot.version.spec, response.version.spec);
+    const warnings = [
+      ...rollbackWarnings(snapshot.version.spec, response.version.spec),
+      ...builder.view.migrationWarnings(service, response.version.version),
+    ];
     const rollbackReason = [`version ${rollout.toVersion} failed: ${reason}`, ...warnings].join("; ");
     builder.steps.push({
       kind: "rollback",
@@ -163,7 +166,7 @@ function failRollout(
     });
     for (const task of response.writers) builder.stopAtOnce(task, `version ${rollout.toVersion} failed`);
   }
-  if (!service.isRollback) removeUnplacedTasks(builder, snapshot, rollout);
+  if (!service.isRollback || response.kind === "rollback") removeUnplacedTasks(builder, snapshot, rollout);
 }
 
 function failureResponse(
@@ -174,8 +177,13 @@ function failureResponse(
 ): FailureResponse {
   const { service } = snapshot;
   const action = chosenFailureActionOf(snapshot.version.spec);
-  if (service.isRollback || (action ?? "rollback") !== "rollback") return { kind: "pause", note: "" };
+  // A user's rollback has replaced a version that worked. One of davit has nowhere to go.
+  const mayReturn = service.isRollback
+    ? action === undefined && !service.isAutoRollback && rollout.wasHealthy === true
+    : (action ?? "rollback") === "rollback";
+  if (!mayReturn) return { kind: "pause", note: "" };
   const version = builder.view.fallbackVersion(service, rollout);
+  if (service.isRollback && version?.version !== rollout.fromVersion) return { kind: "pause", note: "" };
   if (version === undefined) return { kind: "pause", note: blockedRollbackNote(builder, snapshot, rollout) };
   return action === "rollback"
     ? { kind: "rollback", version, writers: [] }

@@ -12,6 +12,7 @@ import { requiredPortsField } from "../tasks/required-ports.ts";
 import { isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../view/service-snapshot.ts";
 import { planBatch, makeRoomForNewTasks, slotProgress } from "./batch.ts";
 import { offlineNodesWithOldTasks, withOutdatedEdgeNodes } from "./by-site.ts";
+import { excuseAttempts, restartMonitoring } from "./excused-attempts.ts";
 import {
   isProgressDeadlineExceeded,
   handleTaskFailures,
@@ -45,6 +46,7 @@ export function planRollout(
   if (applyPauseOrResume(builder, snapshot, rollout)) return;
   const configuredPolicy = resolvedPolicyOf(version.spec, rollout, slots.length);
   const slotCount = rollout.state === "trial" && taskSets !== undefined ? taskSets.newSlots.length : slots.length;
+  if (excuseAttempts(builder, snapshot, rollout)) return;
   if (handleTaskFailures(builder, snapshot, rollout, configuredPolicy, slotCount)) return;
   if (taskSets !== undefined) {
     if (rollout.state === "trial" && mustWait(builder, snapshot, rollout)) return;
@@ -61,6 +63,7 @@ export function planRollout(
       advanceRollout(builder, snapshot, rollout, policy, progress);
       return;
     case "watching":
+      if (restartMonitoring(builder, snapshot, rollout)) return;
       if (!updateRemainingSlots(builder, snapshot, policy, progress))
         finishMonitoring(builder, snapshot, rollout, policy);
       return;

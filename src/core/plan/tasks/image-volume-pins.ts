@@ -2,6 +2,7 @@
 
 import { deepEqual } from "../../base/canonical.ts";
 import { clusterOf } from "../../facts/nodes/nodes.ts";
+import { returnableServices } from "../../facts/stacks/deployments.ts";
 import { findImageVolumePin, imageVolumePinsOf } from "../../facts/volumes/image-volumes.ts";
 import type { Change } from "../../model/records.ts";
 import { MAX_IMAGE_VOLUMES } from "../../model/services/mounts.ts";
@@ -48,11 +49,12 @@ export function changedImageVolumePins(state: State, { service, tasks }: Service
   });
 }
 
-/** Saves pins in place of the earlier ones of their replicas, and drops those of removed services. */
+/** Saves pins in place of the earlier ones of their replicas, and drops those of services that cannot return. */
 export function saveImageVolumePins(state: State, pins: readonly ImageVolumePin[]): readonly Change[] {
   const replaced = new Set(
     pins.map(({ serviceId, slot, nodeId }) => findImageVolumePin(state, serviceId, slot, nodeId)),
   );
-  const others = imageVolumePinsOf(state).filter((pin) => !replaced.has(pin) && state.service.has(pin.serviceId));
+  const mayRun = new Set([...state.service.keys(), ...returnableServices(state).map(({ id }) => id)]);
+  const others = imageVolumePinsOf(state).filter((pin) => !replaced.has(pin) && mayRun.has(pin.serviceId));
   return [{ op: "put", kind: "cluster", record: { ...clusterOf(state), imageVolumePins: [...others, ...pins] } }];
 }

@@ -54,7 +54,7 @@ export function pruneOrphans(builder: PlanBuilder, tasks: readonly EvaluatedTask
   }
 }
 
-/** Stops the tasks of a removed service, then deletes its records. */
+/** Stops the tasks of a removed service, then deletes its records, except the versions that a rollback needs. */
 export function planRemovedService(
   builder: PlanBuilder,
   state: State,
@@ -70,7 +70,7 @@ export function planRemovedService(
   pruneOrphans(builder, tasks);
   if (tasks.length > 0) return;
   const versions = [...state.serviceVersion.values()]
-    .filter((version) => version.serviceId === serviceId)
+    .filter((version) => version.serviceId === serviceId && !builder.view.isKeptForRollback(version.id))
     .map((version) => version.id);
   const runs = [...state.run.values()].filter((run) => run.serviceId === serviceId).map((run) => run.id);
   if (versions.length > 0 || state.rollout.has(serviceId) || state.job.has(serviceId) || runs.length > 0)

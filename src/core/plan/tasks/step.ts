@@ -8,6 +8,7 @@ import { versionOutcomeChanges } from "../../facts/services/rollouts.ts";
 import { pinOf } from "../../facts/volumes/copies.ts";
 import type {
   Change,
+  EventDraft,
   GenericResourceIds,
   HostPort,
   KeptHostname,
@@ -123,6 +124,15 @@ export type Step =
       readonly atMs: number;
       readonly reason: string;
     }
+  /** Notes how many of a task's first attempts do not count if they fail. */
+  | { readonly kind: "excuse"; readonly taskId: TaskId; readonly attempts: number }
+  /** Saves a stack's deployments, and removes or brings back the services that follow from their outcome. */
+  | {
+      readonly kind: "deployment";
+      readonly stack: string;
+      readonly changes: readonly Change[];
+      readonly events: readonly EventDraft[];
+    }
   | { readonly kind: "markStable"; readonly service: Service; readonly version: number }
   /** Saves the moves of a rebalance that are still pending. */
   | { readonly kind: "saveMoves"; readonly service: Service; readonly moves: readonly Move[]; readonly reason: string }
@@ -172,6 +182,7 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
     case "setStopGeneration":
     case "stop":
     case "resize":
+    case "excuse":
       return editTask(state, step.taskId, taskEditOf(step));
     case "cancelStop":
       return cancelStop(step, state);
@@ -196,6 +207,8 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
       return step.taskIds.flatMap((id) => editTask(state, id, (task) => ({ ...task, weight: step.weight })));
     case "rollback":
       return [{ op: "put", kind: "service", record: rolledBackService(step, state) }];
+    case "deployment":
+      return step.changes;
     case "markStable":
       return markVersionStable(versionKey(step.service.id, step.version), state);
     case "saveMoves":
@@ -249,7 +262,7 @@ export type GapFields = Pick<Task, "beginsGap" | "isLastServing">;
 
 type TaskEditStep = Extract<
   Step,
-  { kind: "place" | "start" | "wait" | "deregister" | "stop" | "setStopGeneration" | "resize" }
+  { kind: "place" | "start" | "wait" | "deregister" | "stop" | "setStopGeneration" | "resize" | "excuse" }
 >;
 type QuarantineStep = Extract<Step, { kind: "quarantineAddresses" }>;
 
@@ -268,6 +281,8 @@ function rolledBackService(
     index: service.index + 1,
     version: toVersion,
     previousVersion: service.version,
+    // A user's rollback has rejected the version that now returns, because that rollback has failed.
+    ...(service.rejectedVersions && { rejectedVersions: service.rejectedVersions.filter((one) => one !== toVersion) }),
     isRollback: true,
     isAutoRollback: true,
     changeReason: reason,
@@ -305,6 +320,8 @@ function taskEditOf(step: TaskEditStep): (task: Task) => Task {
       return (task) => ({ ...task, stopGeneration: step.stopGeneration });
     case "resize":
       return (task) => ({ ...task, specVersion: step.version, resize: step.resize });
+    case "excuse":
+      return (task) => ({ ...task, excusedAttempts: step.attempts });
     case "deregister": {
       const deregistration = { startedAtMs: step.atMs, routesGeneration: step.routesGeneration };
       return (task) => ({

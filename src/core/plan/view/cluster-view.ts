@@ -29,7 +29,10 @@ import {
   taskName,
   isHealthy,
 } from "../../facts/services/tasks.ts";
+import { migrationWarnings } from "../../facts/stacks/completed-migrations.ts";
+import { versionsKeptForRollback } from "../../facts/stacks/deployments.ts";
 import { type RemovedNeed, removedNeedOf } from "../../facts/stacks/removed-needs.ts";
+import { callsChangingService } from "../../facts/stacks/same-deployment.ts";
 import { type ServiceUse, serviceUses } from "../../facts/stacks/service-uses.ts";
 import { folderPinsOf } from "../../facts/volumes/host-folders.ts";
 import { imageVolumePinsOf, pinToInherit } from "../../facts/volumes/image-volumes.ts";
@@ -114,6 +117,7 @@ export class ClusterView {
   /** Tasks that this plan stops. */
   readonly #stopping = new Map<TaskId, Task>();
   readonly #unmetDependencies = new Map<ServiceId, string | undefined>();
+  #keptVersions: ReadonlySet<string> | undefined;
   #usage: ClusterUsage | undefined;
   #freeMemory: FreeMemory | undefined;
   #lockedVolumes: readonly LockedVolume[] | undefined;
@@ -433,6 +437,25 @@ export class ClusterView {
     return canReachOtherData(this.#world.state, spec);
   }
 
+  /** Whether the version with this key stays although its service is removed. */
+  isKeptForRollback(key: string): boolean {
+    return (this.#keptVersions ??= versionsKeptForRollback(this.#world.state)).has(key);
+  }
+
+  callsChangingService(service: Service): boolean {
+    this.#hasReadClusterState = true;
+    return callsChangingService(this.#world.state, service);
+  }
+
+  isAwaitedByLeaving({ id }: Service): boolean {
+    this.#hasReadClusterState = true;
+    return this.#world.state.service.values().some(({ leaving }) => leaving?.awaits.some((one) => one.id === id));
+  }
+
+  migrationWarnings({ id }: Service, version: number): readonly string[] {
+    return migrationWarnings(this.#world.state, [{ id, version }]);
+  }
+
   /** Whether other services start only after this one has completed. */
   mustComplete(service: Service): boolean {
     this.#hasReadClusterState = true;
@@ -446,7 +469,9 @@ export class ClusterView {
     // Cached, because this is called for each slot and the result is the same.
     if (!this.#unmetDependencies.has(service.id)) {
       const records = tasks.map(({ record }) => record);
-      this.#unmetDependencies.set(service.id, unmetDependency(this.#world, service, version, records)?.reason);
+      const unmet = unmetDependency(this.#world, service, version, records, this.nowMs);
+      this.planAgainAt(unmet?.untilMs ?? 0);
+      this.#unmetDependencies.set(service.id, unmet?.reason);
     }
     const reason = this.#unmetDependencies.get(service.id);
     if (reason === undefined || !service.isRollback) return reason;

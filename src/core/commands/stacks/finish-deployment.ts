@@ -1,0 +1,47 @@
+// Ends the computation of a deployment: removes what has left the file, and records the deployment. Pure.
+
+import { deepEqual } from "../../base/canonical.ts";
+import { currentRolloutOf, isInProgress } from "../../facts/services/rollouts.ts";
+import { servicesOfStack } from "../../facts/stacks/deployments.ts";
+import type { Service } from "../../model/records.ts";
+import type { StackSpec } from "../../model/services/service-spec.ts";
+import { removeNetworks } from "./deploy-networks.ts";
+import { type DeployContext, stateSoFar } from "./deployment.ts";
+import { deploymentChanges } from "./record-deployment.ts";
+import { removeLast } from "./remove-services.ts";
+
+/** A deployment of some services removes only those that have left the file before. */
+export function finishDeployment(deploy: DeployContext, spec: StackSpec, isWhole: boolean): void {
+  const { state, context, changeSet, stack } = deploy;
+  const names = new Set(spec.services.map(({ name }) => name));
+  const listed = servicesOfStack(stateSoFar(deploy), stack).filter(({ name }) => names.has(name));
+  const changed = listed.filter((service) => isChanged(deploy, service));
+  const awaited = [
+    ...changed,
+    ...listed.filter((service) => !changed.includes(service) && isBeingUpdated(deploy, service)),
+  ];
+  const unwanted = servicesOfStack(state, stack).filter(
+    (service) => !names.has(service.name) && (isWhole || (service.leaving !== undefined && changed.length > 0)),
+  );
+  const networks = new Set(spec.networks.map(({ name }) => name));
+  const removed = removeLast(deploy, unwanted, awaited, isWhole ? networks : undefined);
+  const after = stateSoFar(deploy);
+  const stillUsed = servicesOfStack(after, stack).flatMap(({ leaving }) => leaving?.networks ?? []);
+  if (isWhole) removeNetworks(deploy, networks.union(new Set(stillUsed)));
+  const details = { isWhole, removed, retriedIds: new Set((changed.length > 0 ? awaited : []).map(({ id }) => id)) };
+  changeSet.addChanges(deploymentChanges(state, stateSoFar(deploy), stack, context, details));
+}
+
+/** Scaling, and the start of a stopped service, are no changes in this sense. */
+function isChanged({ state, steps }: DeployContext, service: Service): boolean {
+  const before = state.service.get(service.id);
+  if (before?.version !== service.version || before.leaving !== undefined) return true;
+  const step = steps.find(({ subject }) => subject.kind === "service" && subject.name === service.name);
+  return step?.kind === "update" && (step.replacesTasks || (deepEqual(before.mode, service.mode) && !before.stopped));
+}
+
+/** Whether the service still has to get a version that an earlier deployment has asked for. */
+function isBeingUpdated({ state }: DeployContext, service: Service): boolean {
+  const rollout = currentRolloutOf(state, service);
+  return !service.isRollback && rollout?.fromVersion !== undefined && isInProgress(rollout);
+}

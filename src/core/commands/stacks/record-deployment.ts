@@ -1,0 +1,76 @@
+// Adds the record of a deployment to a command that changes the versions or the services of a stack. Pure.
+
+import { optionalField } from "../../base/optional-field.ts";
+import { withCompletedVersions } from "../../facts/services/completed-versions.ts";
+import {
+  currentHistoryOf,
+  type DeploymentDetails,
+  differsFrom,
+  historyChanges,
+  withNewestEnded,
+  withNext,
+} from "../../facts/stacks/deployment-history.ts";
+import { deploymentsOf, type History, servicesOfStack } from "../../facts/stacks/deployments.ts";
+import { stateAfter } from "../../model/draft-state.ts";
+import type { Change } from "../../model/records.ts";
+import type { State } from "../../model/world.ts";
+import type { Command, CommandContext } from "../base/command.ts";
+
+/** Records what a command does to stacks, unless it has done so itself. */
+export function recordDeployments<Result>(command: Command<Result>): Command<Result> {
+  return (before, context) => {
+    const outcome = command(before, context);
+    const stacks = new Set(outcome.changes.flatMap((change) => changedStackOf(before, change) ?? []));
+    if (stacks.size === 0 || outcome.changes.some(({ kind }) => kind === "deployment")) return outcome;
+    const after = stateAfter(before, outcome.changes);
+    const changes = [...stacks].flatMap((stack) => deploymentChanges(before, after, stack, context));
+    return { ...outcome, changes: [...outcome.changes, ...changes] };
+  };
+}
+
+function changedStackOf(before: State, change: Change): string | undefined {
+  if (change.kind !== "service") return undefined;
+  const old = before.service.get(change.op === "put" ? change.record.id : change.id);
+  const service = change.op === "put" ? change.record : old;
+  // The confirmation of an automatic rollback changes no version, but the record must know the rollback before it.
+  const isSame = change.op === "put" && old?.version === change.record.version && old.isAutoRollback !== true;
+  return isSame || service?.oneOffSourceId !== undefined ? undefined : service?.stack;
+}
+
+/** Returns the changes of the stack's history. A command that changes no version and retries nothing gets no record. */
+export function deploymentChanges(
+  before: State,
+  after: State,
+  stack: string,
+  { nowMs, actor, person, source }: CommandContext,
+  details: DeploymentDetails = {},
+): readonly Change[] {
+  const stored = deploymentsOf(before, stack);
+  const services = servicesOfStack(after, stack);
+  if (services.length === 0) return historyChanges(stored, []);
+  const history = withLastRecords(before, after, currentHistoryOf(before, stack, stored));
+  const newest = history.at(-1);
+  const members = services.filter(({ leaving }) => leaving === undefined || details.isWhole !== true);
+  // The file that davit has gone back to ends a failed deployment, although it changes nothing.
+  const endsFailure = details.isWhole === true && newest?.services.some(({ returnedTo }) => returnedTo !== undefined);
+  if (!differsFrom(newest, members) && (details.retriedIds?.size ?? 0) === 0 && endsFailure !== true)
+    return historyChanges(stored, history);
+  const author = {
+    createdAtMs: nowMs,
+    ...optionalField("createdBy", actor),
+    ...optionalField("person", person),
+    ...optionalField("source", source),
+  };
+  return historyChanges(stored, withNext(after, stack, withNewestEnded(before, history), author, details));
+}
+
+/** Notes the records of the services that a change removes, so that they can return as they were. */
+export function withLastRecords(before: State, after: State, history: History): History {
+  return history.map((deployment) => ({
+    ...deployment,
+    services: deployment.services.map((entry) => {
+      const service = after.service.has(entry.id) ? undefined : before.service.get(entry.id);
+      return service === undefined ? entry : { ...entry, lastRecord: withCompletedVersions(before, service) };
+    }),
+  }));
+}

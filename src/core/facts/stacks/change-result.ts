@@ -1,0 +1,64 @@
+// Tells how far the change of one service has come, for the outcome of its deployment. It uses committed records only.
+// Pure.
+
+import type { Service } from "../../model/records.ts";
+import { isRunSkipped } from "../../model/scale.ts";
+import type { VersionRef } from "../../model/services/deployment.ts";
+import type { Rollout } from "../../model/services/rollout.ts";
+import { isJobMode } from "../../model/services/service-spec.ts";
+import type { State } from "../../model/world.ts";
+import { findFailedAttempt, servicesAwaiting, upToDateTasks } from "../services/completion.ts";
+import { currentVersion } from "../services/current-version.ts";
+import { deploymentKey, runsOf } from "../services/jobs.ts";
+import { currentRolloutOf, isPausedByFailure } from "../services/rollouts.ts";
+import { failedAttempts, isCompleted } from "../services/tasks.ts";
+
+/** `monitored`: all new tasks are healthy, and a failure would still count. */
+export type ChangeResult = "running" | "monitored" | "succeeded" | "failed";
+
+/** A new service keeps trying. Its deployment has failed after as many attempts as a waiting command allows. */
+const MAX_FIRST_ATTEMPTS = 3;
+
+export function changeResultOf(state: State, { id, version }: VersionRef): ChangeResult {
+  const service = state.service.get(id);
+  if (service?.version !== version) return "failed";
+  if (service.stopped === true || isRunSkipped(service)) return "succeeded";
+  if (isJobMode(service.mode)) return jobResultOf(state, service);
+  const rollout = currentRolloutOf(state, service);
+  if (rollout === undefined) return "running";
+  const result = rolloutResultOf(state, service, rollout);
+  if (result === "failed" || servicesAwaiting(state, service).length === 0) return result;
+  if (findFailedAttempt(state, service) !== undefined && rollout.fromVersion !== undefined) return "failed";
+  const tasks = upToDateTasks(state, service).filter(({ desired }) => desired === "running");
+  return tasks.every((task) => isCompleted(state, task)) ? result : "running";
+}
+
+function rolloutResultOf(state: State, service: Service, rollout: Rollout): ChangeResult {
+  if (isPausedByFailure(rollout))
+    return (service.rolloutRequest?.resumes ?? 0) > (rollout.handledRequests?.resumes ?? 0) ? "running" : "failed";
+  if (rollout.state === "completed" || rollout.state === "rolled_back")
+    return rollout.unhealthyCount === undefined ? "succeeded" : "failed";
+  if (rollout.state === "watching" || rollout.state === "switched") return "monitored";
+  const keepsFailing = (id: string): boolean => {
+    const status = state.taskStatus.get(id);
+    const isHopeless = status?.exhausted === true || failedAttempts(status) >= MAX_FIRST_ATTEMPTS;
+    return isHopeless && status?.healthy !== true && status?.state !== "complete";
+  };
+  return rollout.fromVersion === undefined && rollout.failedTaskIds.some(keepsFailing) ? "failed" : "running";
+}
+
+function jobResultOf(state: State, service: Service): ChangeResult {
+  const version = currentVersion(state, service);
+  const { schedule, after = [] } = version.spec.job ?? {};
+  if (schedule !== undefined || after.length > 0 || service.job?.suspended === true) return "succeeded";
+  if (state.job.get(service.id)?.deploymentKey !== deploymentKey(service, version)) return "running";
+  const runs = runsOf({ state }, service);
+  const ownRuns = runs.slice(
+    Math.max(
+      0,
+      runs.findLastIndex(({ cause }) => cause === "deployed"),
+    ),
+  );
+  if (ownRuns.length === 0 || ownRuns.some((run) => run.state === "succeeded")) return "succeeded";
+  return ownRuns.some((run) => run.state === "running") ? "running" : "failed";
+}

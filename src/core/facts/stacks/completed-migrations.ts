@@ -1,0 +1,31 @@
+// Names the migrations that have run since the version to which a service goes back. davit does not undo them. Pure.
+
+import type { Service } from "../../model/records.ts";
+import { type State, versionKey } from "../../model/world.ts";
+import { withCompletedVersions } from "../services/completed-versions.ts";
+import { awaitedCompletions } from "../services/completion.ts";
+import { specOf } from "../services/current-version.ts";
+
+/** `services` have the versions to which they go back. `state` has them as they are before that. */
+export function migrationWarnings(
+  state: State,
+  services: readonly Pick<Service, "id" | "version">[],
+): readonly string[] {
+  const names = services.flatMap(({ id, version }) => {
+    const [service, target] = [state.service.get(id), state.serviceVersion.get(versionKey(id, version))];
+    if (service === undefined || target === undefined) return [];
+    const givenUp = {
+      ...service,
+      version: service.version === version ? (service.previousVersion ?? version) : service.version,
+    };
+    if (!state.serviceVersion.has(versionKey(id, givenUp.version))) return [];
+    const awaited = awaitedCompletions(specOf(state, givenUp));
+    const isNewer = (migration: Service, number: number): boolean =>
+      (state.serviceVersion.get(versionKey(migration.id, number))?.createdAtMs ?? 0) > target.createdAtMs;
+    return [...state.service.values()]
+      .filter((one) => awaited.includes(one.name))
+      .filter((one) => withCompletedVersions(state, one).completedVersions?.some((number) => isNewer(one, number)))
+      .map(({ name }) => name);
+  });
+  return [...new Set(names)].map((name) => `the migration ${name} has run, and its changes to the data stay`);
+}

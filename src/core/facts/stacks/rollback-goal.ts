@@ -1,0 +1,140 @@
+// Decides which versions the rollback of a stack asks for: those of the last deployment that succeeded. If that also
+// undoes earlier changes to services that the last deployment left alone, it needs the user's consent. Without it, only
+// the last deployment is undone. Pure.
+
+import type { ServiceId } from "../../base/ids.ts";
+import type { Service } from "../../model/records.ts";
+import type { DeployedService, Deployment } from "../../model/services/deployment.ts";
+import { type State, versionKey } from "../../model/world.ts";
+import { servicesAwaiting } from "../services/completion.ts";
+import { currentVersion } from "../services/current-version.ts";
+import { isGoodVersion, isPausedByFailure, isRejected, wasReplacedAfterFailure } from "../services/rollouts.ts";
+import { versionsOf } from "../services/versions.ts";
+import {
+  deploymentToReturnTo,
+  deploymentToUndo,
+  finalVersionOf,
+  type History,
+  servicesOfStack,
+} from "./deployments.ts";
+
+export type GoalService = Pick<DeployedService, "id" | "name" | "version" | "lastRecord"> & {
+  /** The version that the deployment had, if that has failed and is skipped. */
+  readonly skippedVersion?: number;
+};
+
+export type RollbackGoal = {
+  /** The deployment whose state the goal is, if there is one. */
+  readonly deployment: Deployment | undefined;
+  readonly services: readonly GoalService[];
+  readonly networks: Deployment["networks"];
+  /** The earlier changes that stay, for lack of consent. */
+  readonly keptChanges: readonly string[];
+};
+
+/** Returns undefined if the stack has had only one deployment. */
+export function rollbackGoalOf(state: State, history: History, hasConsent: boolean): RollbackGoal | undefined {
+  const undone = withEarlierAttempts(state, history);
+  const previous = history.findLast(({ number }) => number < (undone[0]?.number ?? 0));
+  if (previous === undefined) return undefined;
+  const services = servicesOfStack(state, previous.stack);
+  const target = deploymentToReturnTo(history);
+  const whole = target === undefined ? [] : goalServicesOf(state, target);
+  const touchedIds = touchedServices(state, undone);
+  const keptChanges = describeDifferences(services, whole, touchedIds);
+  if (target !== undefined && (hasConsent || keptChanges.length === 0))
+    return { deployment: target, services: whole, networks: target.networks, keptChanges: [] };
+  const goal = [
+    ...goalServicesOf(state, previous).filter(({ id }) => touchedIds.has(id)),
+    ...services.filter(({ id }) => !touchedIds.has(id)).map(({ id, name, version }) => ({ id, name, version })),
+  ];
+  return { deployment: undefined, services: goal, networks: previous.networks, keptChanges: target ? keptChanges : [] };
+}
+
+/** Returns the deployment to undo, preceded by the unsuccessful ones that it only repeats. */
+function withEarlierAttempts(state: State, history: History): History {
+  const hashOf = ({ id, version }: DeployedService): string =>
+    state.serviceVersion.get(versionKey(id, version))?.hash ?? `${version}`;
+  const intentOf = ({ services }: Deployment): string => services.map((one) => `${one.name} ${hashOf(one)}`).join();
+  const last = deploymentToUndo(history);
+  if (last === undefined) return [];
+  const upToLast = history.slice(0, history.indexOf(last) + 1);
+  const isOther = (one: Deployment): boolean => one.outcome === "succeeded" || intentOf(one) !== intentOf(last);
+  return upToLast.slice(upToLast.slice(0, -1).findLastIndex(isOther) + 1);
+}
+
+/** A failed migration and the updates that wait for it go back together, even if they are from different deployments. */
+function touchedServices(state: State, deployments: History): ReadonlySet<ServiceId> {
+  const ids = new Set(
+    deployments
+      .flatMap(({ services, removed }) => [...services.filter(({ isChanged }) => isChanged), ...removed])
+      .map(({ id }) => id),
+  );
+  const groups = servicesOfStack(state, deployments[0]?.stack)
+    .filter((service) => {
+      const rollout = state.rollout.get(service.id);
+      return rollout !== undefined && isPausedByFailure(rollout) && isUnproven(state, service);
+    })
+    .map((service) => withWaitingUpdates(state, service))
+    .filter((group) => group.some(({ id }) => ids.has(id)));
+  return ids.union(new Set(groups.flat().map(({ id }) => id)));
+}
+
+/** A deployment can succeed while a service that it left alone has a failed version. No rollback leads to that one. */
+function goalServicesOf(state: State, { services }: Deployment): readonly GoalService[] {
+  return services
+    .filter(({ undoneBecause }) => undoneBecause === undefined)
+    .map((entry) => {
+      const { id, name, lastRecord } = entry;
+      const version = finalVersionOf(entry);
+      const goal = { id, name, version, ...(lastRecord && { lastRecord }) };
+      const [service, stored] = [state.service.get(id), state.serviceVersion.get(versionKey(id, version))];
+      if (service === undefined || stored === undefined) return goal;
+      const hasFailed =
+        service.version === version
+          ? isUnproven(state, service) && isStuck(state, service)
+          : wasReplacedAfterFailure(stored) || isRejected(service, stored);
+      const good = versionsOf(state, id).findLast((one) => one.version < version && isGoodVersion(service, one));
+      return hasFailed && good !== undefined ? { ...goal, version: good.version, skippedVersion: version } : goal;
+    });
+}
+
+function isStuck(state: State, { id }: Service): boolean {
+  const rollout = state.rollout.get(id);
+  return rollout !== undefined && (isPausedByFailure(rollout) || rollout.isBlocked === true);
+}
+
+function describeDifferences(
+  services: readonly Service[],
+  goal: readonly GoalService[],
+  touchedIds: ReadonlySet<ServiceId>,
+): readonly string[] {
+  const changed = services.flatMap(({ id, name, version, leaving }) => {
+    const wanted = goal.find((one) => one.id === id)?.version;
+    if (touchedIds.has(id) || wanted === version) return [];
+    if (wanted === undefined) return leaving === undefined ? `remove ${name}` : [];
+    return `return ${name} from version ${version} to ${wanted}`;
+  });
+  const missing = goal.filter(({ id }) => !touchedIds.has(id) && !services.some((one) => one.id === id));
+  return [...changed, ...missing.map(({ name }) => `bring back ${name}`)].sort();
+}
+
+/** Returns the service, then those whose update waits for it to complete, and then those that wait for these. */
+export function withWaitingUpdates(state: State, awaited: Service): readonly Service[] {
+  const blocked = [...state.service.values()].filter(
+    (service) =>
+      service.stack === awaited.stack &&
+      state.rollout.get(service.id)?.isBlocked === true &&
+      isUnproven(state, service),
+  );
+  const waiting = new Set(servicesAwaiting(state, awaited).filter((service) => blocked.includes(service)));
+  for (const { name } of waiting)
+    for (const other of blocked)
+      if (currentVersion(state, other).spec.dependsOn?.some(({ service }) => service === name)) waiting.add(other);
+  return [awaited, ...waiting];
+}
+
+/** Whether the service was updated to a version that has not become stable. */
+function isUnproven(state: State, service: Service): boolean {
+  return !service.isRollback && service.previousVersion !== undefined && !currentVersion(state, service).stable;
+}
