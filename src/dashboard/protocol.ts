@@ -37,6 +37,7 @@ export const REQUEST_ROUTES = [
   "POST /v1/notification-channels/{name}/test",
   "DELETE /v1/notification-channels/{name}",
   "GET /v1/stacks",
+  "GET /v1/stacks/{name}/deployments",
   "POST /v1/stacks/{name}/rollback",
   "GET /v1/secrets",
   "PUT /v1/secrets/{name}",

@@ -42,13 +42,13 @@ test("a stack's page lists its deployments, and rolls back the newest one after 
   await expectText(main, /shop_data.*shop_worker.*Jobs.*shop_report/);
   await page.getByRole("link", { name: "Deployments" }).click();
   const deployments = page.getByRole("article");
-  await expectText(deployments.first(), /by owner.*shop_api2rolling outimage api:3.1 → api:3.2.*waits to be promoted$/);
-  await expectText(deployments.last(), /shop_cache1currentcreated with image redis:7/);
+  await expectText(deployments.first(), /in progress.*by owner.*shop_apiv1 → v2image api:3.1 → api:3.2/);
+  await expectText(deployments.last(), /a rollback returns here.*shop_cacheaddedimage redis:7/);
   await page.getByRole("button", { name: "Roll back" }).click();
   await expectText(page.getByRole("dialog"), "shop_api: version 2 → 1");
   expect((await client("GET /v1/services/{ref}", { ref: "shop_api" })).version).toBe(2);
   await page.getByRole("dialog").getByRole("button", { name: "Roll back" }).click();
-  await expectText(deployments.first(), /shop_api2(still runs|replaced)/);
+  await expectText(deployments.first(), /rollback to \d.*shop_apiv2 → v1/);
   expect(await page.getByRole("button", { name: "Roll back" }).count()).toBe(0);
 });
 

@@ -153,3 +153,16 @@ test("a service that answered with errors and then goes down has one problem", a
   serving.backend.run(30_000);
   expect((await problemsOf(serving)).map(({ kind }) => kind)).toEqual(["service_degraded"]);
 });
+
+test("the remedy for a deployment that has stopped halfway returns the whole stack", async () => {
+  const worker = serviceOf("shop", "worker", { replicas: 1 });
+  const serving = await serveServices(WITH_ROLLBACK, worker);
+  const withImage = (spec: ServiceSpec, image: string): ServiceSpec => ({
+    ...spec,
+    template: { ...spec.template, container: { ...spec.template.container, image } },
+  });
+  serving.backend.model.broken.add("web:v2");
+  await deploy(serving.client, stackOf("shop", [withImage(WITH_ROLLBACK, "web:v2"), withImage(worker, "worker:v2")]));
+  serving.backend.run(30_000);
+  await expectRemedyEnds(serving, "deployment_failed");
+});

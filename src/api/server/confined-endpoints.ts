@@ -136,6 +136,7 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | Refusal>> = {
   "PUT /v1/stacks/{name}": ALLOWED,
   "GET /v1/stacks/{name}": ALLOWED,
   "GET /v1/stacks/{name}/project": ALLOWED,
+  "GET /v1/stacks/{name}/deployments": ALLOWED,
   "DELETE /v1/stacks/{name}": ALLOWED,
   "POST /v1/stacks/{name}/rollback": ALLOWED,
   "POST /v1/stacks/{name}/run-templates": ALLOWED,

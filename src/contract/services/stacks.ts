@@ -4,7 +4,7 @@ import { z } from "@hono/zod-openapi";
 import { endpoint, booleanParam } from "../base/endpoint.ts";
 import type { Infer } from "../base/infer.ts";
 import { optional, text, integer, timestamp } from "../base/response-fields.ts";
-import { stackInputsSchema, stackProjectSchema, stackSpecSchema } from "./service-spec.ts";
+import { stackInputsSchema, stackProjectSchema, stackSpecSchema, versionSourceSchema } from "./service-spec.ts";
 import { serviceSchema, sharedDatabaseParam } from "./services.ts";
 import { taskSchema } from "./tasks.ts";
 
@@ -74,6 +74,44 @@ export type DeployView = Infer<typeof deploySchema>;
 export type UpdateOrderView = NonNullable<DeployStepView["order"]>;
 export type DeployStepView = DeployView["steps"][number];
 
+const deployedServiceSchema = z
+  .object({
+    name: text,
+    version: integer,
+    /** `repeated`: it was restarted, or its update was tried again. Unchanged services do not count for the outcome. */
+    change: z.enum(["added", "updated", "repeated", "unchanged"]),
+    fromVersion: optional(integer),
+    /** The version to which davit has gone back by itself. */
+    returnedTo: optional(integer),
+    /** Absent, and `differences` is empty, once the version is no longer stored. */
+    image: optional(text),
+    differences: z.array(text),
+  })
+  .openapi("DeployedService");
+export type DeployedServiceView = Infer<typeof deployedServiceSchema>;
+
+const deploymentSchema = z
+  .object({
+    number: integer,
+    createdAt: timestamp,
+    /** A token's name, or "socket". `person` says who used the socket. */
+    by: optional(text),
+    person: optional(text),
+    source: optional(versionSourceSchema),
+    isRollback: z.boolean(),
+    /** The number of the deployment to which this rollback returned. */
+    returnsTo: optional(integer),
+    /** `replaced`: the next deployment came before this one had a result. */
+    outcome: z.enum(["running", "succeeded", "failed", "replaced"]),
+    failedServices: z.array(text),
+    /** Whether a rollback of the stack would now return to this deployment. */
+    isRollbackTarget: z.boolean(),
+    services: z.array(deployedServiceSchema),
+    removed: z.array(z.object({ name: text, version: integer })),
+  })
+  .openapi("Deployment");
+export type DeploymentView = Infer<typeof deploymentSchema>;
+
 const recordedProjectSchema = z
   .object({ ...stackProjectSchema.shape, inputs: optional(stackInputsSchema) })
   .openapi("RecordedProject");
@@ -101,6 +139,13 @@ export const getStackProject = endpoint("GET /v1/stacks/{name}/project", {
   summary: "The project that a stack was deployed from",
   access: "read",
   answer: recordedProjectSchema,
+  params,
+});
+
+export const listDeployments = endpoint("GET /v1/stacks/{name}/deployments", {
+  summary: "Lists the last deployments of a stack, newest first",
+  access: "read",
+  answer: z.array(deploymentSchema),
   params,
 });
 

@@ -33,7 +33,7 @@ export function deploymentProblems(state: State, nowMs: number): readonly Cluste
         : "waits for a deployment that has failed",
       reason: mixture.join("; "),
       remedy: canRollBack
-        ? `Deploy a corrected file, or return to the last good deployment: davit rollback (outside its folder: davit stack rollback ${stack}).`
+        ? `Deploy a corrected file, or return to the last good deployment: davit stack rollback ${stack}.`
         : "Deploy the whole Compose file, with the services that the stack should have.",
     });
   });

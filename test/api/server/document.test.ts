@@ -96,6 +96,7 @@ function everyCall(receiverUrl: string): readonly Call[] {
     [ADVANCE_TIME, "60000"],
     ["PUT", "/v1/stacks/shop", { ...stackOf("shop", [trial, seed]), project: { machine: "a", folder: "/shop" } }],
     ["GET", "/v1/stacks/shop/project"],
+    ["GET", "/v1/stacks/shop/deployments"],
     [ADVANCE_TIME, "10000"],
     ["POST", "/v1/jobs/shop_seed/run"],
     ["POST", "/v1/jobs/shop_seed/cancel"],

@@ -22,6 +22,10 @@ const folderOf = (stack: string) => ({ cwd: join(lab.directory, "projects", stac
 const run = (stack: string, line: string, binary = BINARY) => must(binary, line.split(" "), folderOf(stack));
 const inspect = async (name: string) => JSON.parse(await run("shop", `volume inspect ${name} --json`)) as VolumeView;
 
+const releaseOf = (tag: string, names = ["web", "api"]) => ({
+  services: Object.fromEntries(names.map((name) => [name, { image: `${lab.registry}/web:${tag}` }])),
+});
+
 function write(stack: string, compose: object, files: Readonly<Record<string, string>> = {}): void {
   for (const [name, text] of Object.entries({ ...files, "compose.yaml": JSON.stringify(compose) })) {
     const path = join(folderOf(stack).cwd, name);
@@ -50,6 +54,10 @@ beforeAll(async () => {
   write("declared", { services: { web }, volumes }, { "a/conf/settings": "1" });
   write("shop", { services: { db: mounting("./data:/data") } }, { "data/seed": "1" });
   writeFunction("earlier", 8_101);
+  for (const tag of ["v1", "v2"]) {
+    write("released", releaseOf(tag));
+    await run("released", "deploy", old);
+  }
   await run("shop", "node pause n1", old);
   for (const stack of ["declared", "shop", "earlier"]) await run(stack, "deploy", old);
   for (const line of ["node activate n1", "exec db touch /data/written"]) await run("shop", line, old);
@@ -103,3 +111,12 @@ test("the refusal's hint gives an existing folder a schedule and a second copy, 
     await run("shop", command);
   expect(await run("shop", "exec db ls /data")).toBe("seed\nwritten\n");
 }, 600_000);
+
+test("the last deployment of 0.5.0 can be rolled back, and its command line still waits for a removal", async () => {
+  expect(await run("released", "rollout history")).toMatch(/2 .*api v1 → v2, web v1 → v2\n1 </);
+  await run("released", "rollback");
+  expect(await run("released", "ps")).toMatch(/api.*web:v1.*web.*web:v1/s);
+  write("released", releaseOf("v3", ["web"]));
+  await run("released", "deploy --wait-monitor", await buildOldVersion("0.5.0"));
+  expect(await run("released", "ps")).not.toContain("api");
+});

@@ -22,6 +22,7 @@ import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { compareTasks, taskView } from "../../views/base/task-views.ts";
 import { toIsoTime } from "../../views/base/view-helpers.ts";
+import { deploymentViews } from "../../views/services/deployment-views.ts";
 import { serviceViews } from "../../views/services/service-views.ts";
 import { withUpdateOrders } from "../../views/services/update-orders.ts";
 import { encryptSecrets } from "../access/secrets.ts";
@@ -63,6 +64,11 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       throw new DavitError("not_found", `no project is recorded for the stack '${name}'`, {
         hint: "davit deploy records it",
       });
+    },
+    "GET /v1/stacks/{name}/deployments": ({ params: { name } }) => {
+      const deployments = deploymentViews(backend.world().state, name);
+      if (deployments.length > 0) return deployments;
+      throw new DavitError("not_found", `there is no stack '${name}'`, { hint: "list the stacks: davit stack ls" });
     },
     "PUT /v1/stacks/{name}": deployHandler(deps, currentEtagOf),
     "POST /v1/stacks/{name}/rollback": ({ params, query, actor, ifMatch }) =>

@@ -1,11 +1,15 @@
-// Defines the `davit rollout` commands: list rollouts, control a running one, and show a service's version history.
+// Defines the `davit rollout` commands: list rollouts, control a running one, and show the history of a stack or a service.
 
 import { buildCommand } from "@stricli/core";
+import { describeOutcome, describeRollback, describeVersions } from "#client/deployments.ts";
 import { formatAge, shortImage } from "#client/units.ts";
 import type { RolloutView, VersionHistoryView } from "#contract/services/rollouts.ts";
+import type { DeploymentView } from "#contract/services/stacks.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { joinDifferences } from "#core/commands/services/describe-change.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
+import { PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, requireProject } from "../../operations/project/project.ts";
 import { singleServiceArgument } from "../../operations/project/short-names.ts";
 import { withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
 import { renderTable, tableWidth, truncate, truncatedInPipe } from "../../render/table.ts";
@@ -118,23 +122,73 @@ const rolloutPromote = buildCommand<WaitFlags, [string], CliContext>({
   },
 });
 
-/** davit rollout history SERVICE */
-const rolloutHistory = buildCommand<{ readonly json: boolean }, [string], CliContext>({
+const [HISTORY_ARGUMENT] = singleServiceArgument("read", "SERVICE", "name, ID or start of the ID").parameters;
+
+/** davit rollout history [SERVICE] */
+const rolloutHistory = buildCommand<ProjectFlags & { readonly json: boolean }, [string?], CliContext>({
   docs: {
-    brief:
-      "list the versions of a service: who deployed them, what changed, and how the rollout ended; '*' marks the versions that are running",
+    brief: "list the deployments of this folder's stack, or the versions of a service",
+    fullDescription:
+      "Shows who deployed what, and how it ended. Among deployments, '<' marks the one to which davit rollback returns. Among versions, '*' marks those that are running.",
   },
   parameters: {
-    positional: singleServiceArgument("read", "SERVICE", "name, ID or start of the ID"),
-    flags: { json: JSON_FLAG },
+    aliases: PROJECT_ALIASES,
+    positional: { kind: "tuple", parameters: [{ ...HISTORY_ARGUMENT, optional: true }] },
+    flags: { ...PROJECT_FLAGS, json: JSON_FLAG },
   },
-  async func({ json }, ref) {
+  async func({ json, ...flags }, ref) {
     const client = await this.client();
+    if (ref === undefined) {
+      const name = await requireProject(this, flags);
+      const deployments = await client("GET /v1/stacks/{name}/deployments", { name });
+      if (json) return printJson(this, deployments);
+      return printResult(this, renderDeployments(name, deployments, this.nowMs(), tableWidth(this)));
+    }
+    if (flags.projectName !== undefined || (flags.file ?? []).length > 0)
+      throw new DavitError("invalid_input", "--project-name and --file choose a stack, and do not apply to a service", {
+        hint: "leave out the service, or write its full name without the flag",
+      });
     const { versions } = await client("GET /v1/rollouts/{ref}", { ref });
     if (json) return printJson(this, versions);
     printResult(this, renderHistory(versions, this.nowMs(), tableWidth(this)));
   },
 });
+
+function renderDeployments(
+  stack: string,
+  deployments: readonly DeploymentView[],
+  nowMs: number,
+  width?: number,
+): string {
+  const hasCommits = deployments.some(({ source }) => source !== undefined);
+  const rows = deployments.map((deployment) => {
+    const changes = [
+      describeRollback(deployment),
+      ...deployment.services.flatMap((one) =>
+        one.change === "unchanged" ? [] : `${one.name} ${describeVersions(one)}`,
+      ),
+      ...deployment.removed.map(({ name }) => `${name} removed`),
+    ].filter((text) => text !== "");
+    return [
+      `${deployment.number}${deployment.isRollbackTarget ? " <" : ""}`,
+      `${formatAge(deployment.createdAt, nowMs)} ago`,
+      describeAuthor(deployment),
+      ...(hasCommits ? [describeSource(deployment)] : []),
+      ...[describeOutcome(deployment), changes.join(", ")].map((text) =>
+        text.replaceAll(new RegExp(`(?<=^| )${stack}_`, "g"), ""),
+      ),
+    ];
+  });
+  return renderTable(
+    ["DEPLOYMENT", "CREATED", "BY", ...(hasCommits ? ["COMMIT"] : []), "RESULT", "CHANGES"],
+    rows,
+    width,
+  );
+}
+
+function describeAuthor({ by, person }: Pick<DeploymentView, "by" | "person">): string {
+  return by === "socket" ? (person ?? "local user") : (by ?? "");
+}
 
 export function renderHistory(versions: readonly VersionHistoryView[], nowMs: number, width?: number): string {
   // The asterisk marks the versions that have running tasks. If there are none, it marks the current version.
@@ -145,7 +199,7 @@ export function renderHistory(versions: readonly VersionHistoryView[], nowMs: nu
   const rows = versions.map((version) => [
     `${isMarked(version) ? "*" : " "} ${version.version}`,
     `${formatAge(version.createdAt, nowMs)} ago`,
-    version.by === "socket" ? (version.person ?? "local user") : (version.by ?? ""),
+    describeAuthor(version),
     ...(hasCommits ? [describeSource(version)] : []),
     version.stable ? "stable" : "",
     outcomeOf(version),
@@ -172,7 +226,7 @@ function outcomeOf({ outcome, wasRolledBack }: VersionHistoryView): string {
   return outcome?.state.replaceAll("_", " ") ?? "";
 }
 
-function describeSource({ source }: VersionHistoryView): string {
+function describeSource({ source }: Pick<DeploymentView, "source">): string {
   if (source === undefined) return "";
   return `${source.commit.slice(0, 7)}${source.hasLocalChanges ? " (modified)" : ""} ${truncate(source.author, 24)}`;
 }

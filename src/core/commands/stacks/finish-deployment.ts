@@ -28,7 +28,12 @@ export function finishDeployment(deploy: DeployContext, spec: StackSpec, isWhole
   const after = stateSoFar(deploy);
   const stillUsed = servicesOfStack(after, stack).flatMap(({ leaving }) => leaving?.networks ?? []);
   if (isWhole) removeNetworks(deploy, networks.union(new Set(stillUsed)));
-  const details = { isWhole, removed, retriedIds: new Set((changed.length > 0 ? awaited : []).map(({ id }) => id)) };
+  const details = {
+    isWhole,
+    removed,
+    hasChanges: changed.length > 0,
+    awaitedIds: new Set(awaited.map(({ id }) => id)),
+  };
   changeSet.addChanges(deploymentChanges(state, stateSoFar(deploy), stack, context, details));
 }
 

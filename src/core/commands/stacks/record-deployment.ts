@@ -37,13 +37,13 @@ function changedStackOf(before: State, change: Change): string | undefined {
   return isSame || service?.oneOffSourceId !== undefined ? undefined : service?.stack;
 }
 
-/** Returns the changes of the stack's history. A command that changes no version and retries nothing gets no record. */
+/** Returns the changes of the stack's history. A command that changes no version gets a record only with `hasChanges`. */
 export function deploymentChanges(
   before: State,
   after: State,
   stack: string,
   { nowMs, actor, person, source }: CommandContext,
-  details: DeploymentDetails = {},
+  { hasChanges = false, ...details }: DeploymentDetails & { readonly hasChanges?: boolean } = {},
 ): readonly Change[] {
   const stored = deploymentsOf(before, stack);
   const services = servicesOfStack(after, stack);
@@ -53,8 +53,7 @@ export function deploymentChanges(
   const members = services.filter(({ leaving }) => leaving === undefined || details.isWhole !== true);
   // The file that davit has gone back to ends a failed deployment, although it changes nothing.
   const endsFailure = details.isWhole === true && newest?.services.some(({ returnedTo }) => returnedTo !== undefined);
-  if (!differsFrom(newest, members) && (details.retriedIds?.size ?? 0) === 0 && endsFailure !== true)
-    return historyChanges(stored, history);
+  if (!differsFrom(newest, members) && !hasChanges && endsFailure !== true) return historyChanges(stored, history);
   const author = {
     createdAtMs: nowMs,
     ...optionalField("createdBy", actor),

@@ -21,8 +21,8 @@ export type Author = Pick<Deployment, "createdAtMs" | "createdBy" | "person" | "
 
 /** What a command knows about its deployment, beyond the versions. */
 export type DeploymentDetails = Pick<Deployment, "isRollback" | "returnsTo"> & {
-  /** The services that it restarts or tries again. */
-  readonly retriedIds?: ReadonlySet<string>;
+  /** The services that count for its outcome even without a new version. */
+  readonly awaitedIds?: ReadonlySet<string>;
   readonly removed?: readonly RemovedService[];
   /** Set if it describes the whole stack, so that leaving services are no part of it. */
   readonly isWhole?: boolean;
@@ -59,24 +59,30 @@ export function withNext(
   stack: string,
   history: History,
   author: Author,
-  { retriedIds, removed = [], isWhole = false, ...details }: DeploymentDetails = {},
+  { awaitedIds, removed = [], isWhole = false, ...details }: DeploymentDetails = {},
 ): History {
   const previous = history.at(-1);
   const before = new Map(
     previous?.services.filter((one) => one.undoneBecause === undefined).map((one) => [one.id, one]),
   );
-  const members = servicesOfStack(state, stack).filter(({ leaving }) => leaving === undefined || !isWhole);
+  const all = servicesOfStack(state, stack);
+  const members = all.filter(({ leaving }) => leaving === undefined || !isWhole);
   const services = members.toSorted(byName).map(({ id, name, version, leaving }): DeployedService => {
     const entry = before.get(id);
     const fromVersion = entry && finalVersionOf(entry);
-    const isChanged = (leaving === undefined && fromVersion !== version) || retriedIds?.has(id) === true;
+    const isChanged = (leaving === undefined && fromVersion !== version) || awaitedIds?.has(id) === true;
     return { id, name, version, ...(isChanged && { isChanged, ...optionalField("fromVersion", fromVersion) }) };
   });
   const changed = members.filter(({ id, version }) =>
     services.some((one) => one.id === id && one.isChanged && one.fromVersion !== version),
   );
   const stayingIds = new Set([...members, ...removed].map(({ id }) => id));
-  const left = [...before.values().filter(({ id }) => !stayingIds.has(id))];
+  // A service that has been leaving since an earlier deployment is removed by this one too.
+  const candidates = new Map<string, DeployedService>([
+    ...all.map(({ id, name, version }) => [id, { id, name, version }] as const),
+    ...before,
+  ]);
+  const left = [...candidates.values().filter(({ id }) => !stayingIds.has(id))];
   const next: Deployment = {
     ...headerOf(state, stack, (previous?.number ?? 0) + 1, author),
     ...(!isWhole && changed.length > 0 && changed.every(({ isRollback }) => isRollback) && { isRollback: true }),

@@ -34,7 +34,11 @@ export function defaultFailureResponse(
     mayChange,
   });
   const withData = snapshot.tasks.filter((task) => mayHaveRun(task) && hasData(view, task));
-  const writers = withData.filter(({ record }) => record.specVersion === rollout.toVersion);
+  // The version of a rollback also has ended tasks from the time before the update.
+  const sinceMs = snapshot.service.isRollback ? rollout.startedAtMs : 0;
+  const writers = withData.filter(
+    ({ record }) => record.specVersion === rollout.toVersion && record.createdAtMs >= sinceMs,
+  );
   const starting = writers.filter(isStarting);
   if (starting.length > 0)
     return pause(
