@@ -12,7 +12,7 @@ type Services = Readonly<Record<string, object>>;
 const lab = testLab();
 const NGINX = `${lab.registry}/apps:nginx-1`;
 const REDIS = `${lab.registry}/apps:redis-1`;
-const PROXY = "events {} http { server { listen 8080; location / { proxy_pass http://api:8080; } } }";
+const PROXY = "user root root; events {} http { server { listen 8080; location / { proxy_pass http://api:8080; } } }";
 const notes = (tag: string) => ({ image: `${lab.registry}/notes:${tag}` });
 const shell = (tag: string, script: string) => ({
   image: `${lab.registry}/web:${tag}`,
@@ -43,7 +43,6 @@ async function deploy(services: Services, exitCode = 0, flags = ""): Promise<str
   site.write("compose.yaml", { services, volumes: { data: {} } });
   const result = await site.run(`davit deploy ${flags}`);
   const output = `${result.stdout}${result.stderr}`;
-  process.stdout.write(output);
   expect(result.exitCode, output).toBe(exitCode);
   return output;
 }

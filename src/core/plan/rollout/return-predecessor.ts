@@ -7,7 +7,7 @@ import { returningService } from "../../commands/stacks/return-service.ts";
 import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { withNewest } from "../../facts/stacks/deployment-history.ts";
-import type { History } from "../../facts/stacks/deployments.ts";
+import { deploymentToReturnTo, type History } from "../../facts/stacks/deployments.ts";
 import { portsOf } from "../../facts/stacks/leaving-services.ts";
 import { removedNeedOf } from "../../facts/stacks/removed-needs.ts";
 import { versionViolations } from "../../grants/missing-grants.ts";
@@ -49,7 +49,12 @@ function returnOf(view: ClusterView, state: State, history: History, removed: Re
     .flatMap(({ services }) => services)
     .findLast(({ id, lastRecord }) => id === removed.id && lastRecord)?.lastRecord;
   const entries = history.at(-1)?.services.filter(({ id }) => removed.successorIds?.includes(id)) ?? [];
-  if (version?.stable !== true || last === undefined || entries.length === 0) return undefined;
+  // A version that was serving has proved itself, even if the next deployment came within its monitor period.
+  const wasServing = deploymentToReturnTo(history)?.services.some(
+    (one) => one.id === removed.id && one.version === removed.version,
+  );
+  if (version === undefined || !(version.stable || wasServing) || last === undefined || entries.length === 0)
+    return undefined;
   // A successor that existed before has gone back by itself. A new one has nothing to go back to, and is removed.
   const failures = entries
     .filter(({ returnedTo, undoneBecause }) => returnedTo === undefined && undoneBecause === undefined)

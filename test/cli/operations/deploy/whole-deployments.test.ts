@@ -174,6 +174,14 @@ describe("a renamed service", () => {
     expect(running()).toEqual(["web:2"]);
   });
 
+  test("gives its port back to an old one that was still being monitored", async () => {
+    const { send, deploy, model, running } = await shop({ web: { image: "web:1", ports: ["81:80"] } });
+    await send({ web: { image: "web:2", ports: ["81:80"] } });
+    model.run(4_000);
+    await deploy({ app: { image: "bad", ports: ["81:80"] } });
+    expect(running()).toEqual(["web:2"]);
+  });
+
   test.each([
     [{}, ["db:1"]],
     [{ changedPath: "/data/db" }, []],
