@@ -4,7 +4,7 @@
 
 import { DavitError } from "#core/base/errors.ts";
 import { Addresses, type Choice, type FailoverOptions, hasNoPrimary } from "./addresses.ts";
-import { NoAnswerError } from "./response-errors.ts";
+import { NoAnswerError, UNKNOWN_OUTCOME_HINT } from "./response-errors.ts";
 import type { ApiRequest, Transport } from "./transport.ts";
 
 /** How long a request is repeated. If the primary's disk hangs, the standby takes over after about 7 s. */
@@ -89,7 +89,7 @@ async function repeat<Result>(
 
 function unknownOutcomeError(cause: DavitError): DavitError {
   return new DavitError(cause.code, cause.message, {
-    hint: "the request may or may not have been carried out, so davit did not repeat it. Look at the result, or run the command again",
+    hint: UNKNOWN_OUTCOME_HINT,
     cause,
   });
 }

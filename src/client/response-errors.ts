@@ -6,6 +6,13 @@ import { DavitError, type ErrorDetail } from "#core/base/errors.ts";
 /** Thrown if no complete answer came from davit. The coordinator may still have carried out the request. */
 export class NoAnswerError extends DavitError {}
 
+/** The connection failed for a reason that shows that no coordinator got the request. */
+export class NotReachedError extends NoAnswerError {}
+
+/** For a request that changes something. Repeating it blindly can do harm, as with a rollback. */
+export const UNKNOWN_OUTCOME_HINT =
+  "the request may or may not have been accepted. If it was, the change goes on in the cluster: look at davit events and davit status before you run the command again";
+
 export function errorFromResponse(status: number, body: string): DavitError {
   try {
     const problem = JSON.parse(body) as Partial<Problem>;

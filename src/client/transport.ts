@@ -8,7 +8,7 @@ import { PERSON_HEADER } from "#contract/base/constants.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { MAX_BODY_BYTES } from "#core/protocol/limits.ts";
 import { type DialOptions, type DialTarget, dialWithin } from "./dial.ts";
-import { errorFromResponse, NoAnswerError } from "./response-errors.ts";
+import { errorFromResponse, NoAnswerError, NotReachedError, UNKNOWN_OUTCOME_HINT } from "./response-errors.ts";
 
 /**
  * The address of the coordinator. `dial` opens a new stream to its API for each request, such as an SSH channel or a
@@ -80,7 +80,7 @@ export type Transport = {
 export function createTransport(target: ClientTarget, options: ClientOptions): Transport {
   const timeoutMs = options.headersTimeoutMs ?? DEFAULT_HEADERS_TIMEOUT_MS;
   let hasNamedLogin = false;
-  const send = async (call: ApiRequest): Promise<RawResponse> => {
+  const prepare = async (call: ApiRequest): Promise<PreparedRequest> => {
     checkPathSegments(call.path);
     const payload = payloadOf(call);
     const onSlowLogin = (): void => {
@@ -90,12 +90,15 @@ export function createTransport(target: ClientTarget, options: ClientOptions): T
       options.onWait?.(`waiting for the SSH login at ${addressOf(target)} …`);
     };
     const dialledStream = target.kind === "dial" ? await dial(target, { timeoutMs, onSlowLogin }) : undefined;
-    const request = { target, options, call, payload, dialledStream };
+    return { target, options, call, payload, dialledStream };
+  };
+  const send = async (request: PreparedRequest): Promise<RawResponse> => {
+    const { call } = request;
     if (call.waitsForNode === true) return await sendNodeRequest(request);
     return await sendRequest({ ...request, timeoutMs: call.timeoutMs ?? timeoutMs });
   };
-  const fetchResponse = async (call: ApiRequest): Promise<IncomingMessage> => {
-    const result = await send(call);
+  const fetchResponse = async (request: PreparedRequest): Promise<IncomingMessage> => {
+    const result = await send(request);
     if (result.kind === "upgraded") {
       result.socket.destroy();
       throw new DavitError("internal", "the coordinator sent an unexpected protocol upgrade");
@@ -106,21 +109,27 @@ export function createTransport(target: ClientTarget, options: ClientOptions): T
   };
   return {
     json: async (call) => {
-      const message = await fetchResponse(call);
-      const text = await readText(message);
-      return message.statusCode === 204 || text === "" ? undefined : (JSON.parse(text) as unknown);
+      const response = fetchResponse(await prepare(call));
+      return await response.then(readJson).catch((error: unknown) => Promise.reject(withUnknownOutcome(call, error)));
     },
-    bytes: async (call) => await readBytes(await fetchResponse(call), MAX_DOWNLOAD_BYTES),
-    stream: fetchResponse,
+    bytes: async (call) => await readBytes(await fetchResponse(await prepare(call)), MAX_DOWNLOAD_BYTES),
+    stream: async (call) => await fetchResponse(await prepare(call)),
     upgrade: async (call) => {
-      const result = await send({ ...call, waitsForNode: true });
+      const result = await send(await prepare({ ...call, waitsForNode: true }));
       if (result.kind === "upgraded") return result;
       throw errorFromResponse(result.message.statusCode ?? 0, await readText(result.message));
     },
   };
 }
 
-async function sendNodeRequest(request: Omit<RequestContext, "timeoutMs">): Promise<RawResponse> {
+/** If a change was sent and got no answer, the coordinator may have made it all the same. */
+function withUnknownOutcome({ method, path, archive }: ApiRequest, error: unknown): unknown {
+  const isChange = method !== "GET" && archive === undefined && !/[?&]dryRun=1(&|$)/.test(path);
+  if (!isChange || !(error instanceof NoAnswerError) || error instanceof NotReachedError) return error;
+  return new NoAnswerError(error.code, error.message, { hint: UNKNOWN_OUTCOME_HINT, cause: error });
+}
+
+async function sendNodeRequest(request: PreparedRequest): Promise<RawResponse> {
   const { headersTimeoutMs: timeoutMs = NODE_TIMEOUT_MS, nodeNoticeAfterMs, onWait } = request.options;
   const notice = `waiting up to ${timeoutMs / 1_000} s for the node to answer; its link may be slow or down (see davit node ls) …`;
   const timer = setTimeout(() => onWait?.(notice), nodeNoticeAfterMs ?? DEFAULT_NODE_NOTICE_AFTER_MS);
@@ -143,6 +152,8 @@ type RequestContext = {
   readonly timeoutMs: number;
   readonly dialledStream: Duplex | undefined;
 };
+
+type PreparedRequest = Omit<RequestContext, "timeoutMs">;
 
 /** Rejects path segments that are empty, "." or "..", because the server would resolve them to a different path. */
 function checkPathSegments(path: string): void {
@@ -320,19 +331,20 @@ function addressOf(target: ClientTarget): string {
 }
 
 function unreachableError(target: ClientTarget, reason: string, code: "unavailable" | "timeout"): DavitError {
-  const [, explanation = reason, hint] = KNOWN_ERRORS.find(([text]) => reason.includes(text)) ?? [];
+  const [known, explanation = reason, hint] = KNOWN_ERRORS.find(([text]) => reason.includes(text)) ?? [];
   const defaultHint =
     target.kind === "url"
       ? "check the address, and that the coordinator runs there (davit up --listen)"
       : addressOf(target).startsWith("ssh+token://")
         ? "try again, and ask an admin whether the coordinator runs, and whether davit relay needs --to"
         : "start the coordinator: sudo systemctl start davit if it is installed as a service, or else davit up; if it runs on another machine, set DAVIT_HOST. To set up a cluster: davit init USER@HOST";
-  return new NoAnswerError(code, `the coordinator does not answer at ${addressOf(target)}: ${explanation}`, {
+  const ErrorClass = known === undefined ? NoAnswerError : NotReachedError;
+  return new ErrorClass(code, `the coordinator does not answer at ${addressOf(target)}: ${explanation}`, {
     hint: hint ?? (target.kind === "socket" ? target.startHint : undefined) ?? defaultHint,
   });
 }
 
-/** Known system errors: the text to match, a plain explanation, and an optional specific hint. */
+/** Errors that come before a request is delivered: the text to match, a plain explanation, and an optional hint. */
 const KNOWN_ERRORS: readonly (readonly [errorText: string, explanation: string, hint?: string])[] = [
   [
     "davit relay ended with code 127",
@@ -353,6 +365,11 @@ const KNOWN_ERRORS: readonly (readonly [errorText: string, explanation: string, 
     "write http:// instead of https://, or correct the port",
   ],
 ];
+
+async function readJson(message: IncomingMessage): Promise<unknown> {
+  const text = await readText(message);
+  return message.statusCode === 204 || text === "" ? undefined : (JSON.parse(text) as unknown);
+}
 
 async function readText(message: IncomingMessage): Promise<string> {
   return (await readBytes(message, MAX_RESPONSE_BYTES)).toString("utf8");

@@ -53,6 +53,40 @@ describe("client transports", () => {
     });
   });
 
+  test("a deployment whose answer is lost may have been accepted, and its error says so", async () => {
+    const { socketPath, client } = await serve();
+    const dial = async (): Promise<Duplex> => {
+      const socket = connect(socketPath);
+      const stream = new Duplex({
+        read: () => undefined,
+        write: (chunk: Buffer, _, done) => socket.write(chunk, done),
+      });
+      socket.once("data", () => [socket.destroy(), stream.destroy(new Error("connection reset"))]);
+      return stream;
+    };
+    const cut = createClient({ kind: "dial", displayAddress: "ssh://h", dial });
+    await expect(cut("PUT /v1/stacks/{name}", { name: "shop", body: SHOP })).rejects.toMatchObject({
+      code: "unavailable",
+      hint: expect.stringMatching(/may or may not have been accepted.*goes on in the cluster.*davit events/) as string,
+    });
+    expect(await client("GET /v1/services")).toHaveLength(1);
+    for (const request of [
+      () => cut("GET /v1/services"),
+      () => cut("PUT /v1/stacks/{name}", { name: "shop", body: SHOP, dryRun: true }),
+    ])
+      await expect(request()).rejects.toMatchObject({ hint: expect.not.stringContaining("accepted") as string });
+  });
+
+  test("a deployment that reached no coordinator does not say that it may have been accepted", async () => {
+    for (const nobody of [
+      createClient({ kind: "socket", socketPath: "/tmp/davit-nobody/davit.sock" }),
+      createClient({ kind: "dial", displayAddress: "ssh://h", dial: () => Promise.reject(new Error("no route")) }),
+    ])
+      await expect(nobody("PUT /v1/stacks/{name}", { name: "shop", body: SHOP })).rejects.toMatchObject({
+        hint: expect.stringMatching(/^start the coordinator/) as string,
+      });
+  });
+
   test("a request that resolves image tags still gets its answer after an ordinary request has timed out", async () => {
     const streams: Duplex[] = [];
     const dial = async (): Promise<Duplex> => {

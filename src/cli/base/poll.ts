@@ -59,7 +59,7 @@ export async function waitForOperation<Value extends object>(
   const deadlineMs = context.nowMs() + timeoutMs;
   const abort = new AbortController();
   const removeInterruptListener = context.onInterrupt(() => abort.abort());
-  const outage = new OutageTracker(context, (line) => printInfo(context, line));
+  const outage = new OutageTracker(context, options, (line) => printInfo(context, line));
   let lastPrintedLine: string | undefined;
   const read = async (): Promise<Value | undefined> => {
     try {
@@ -71,7 +71,7 @@ export async function waitForOperation<Value extends object>(
       return value;
     } catch (error) {
       if (abort.signal.aborted) return undefined;
-      if (context.nowMs() >= deadlineMs) throw error;
+      if (context.nowMs() >= deadlineMs) throw withOperationNote(error, options);
       outage.throwUnlessRetryable(error);
       return undefined;
     }
@@ -97,6 +97,23 @@ export function reportDetached(context: CliContext, { operation, progressCommand
   context.process.exitCode = EXIT.detached;
 }
 
+/** If the error is a lost connection, adds that this does not end the operation. */
+export function withOperationNote(error: unknown, { operation, progressCommand }: BackgroundOperation): unknown {
+  if (!(error instanceof DavitError) || !(isTransient(error) || error.code === "ssh_failed")) return error;
+  const { code, kind, message, hint, details } = error;
+  const advice = `see its progress: ${progressCommand}`;
+  return new DavitError(code, `${message}; ${operation} goes on in the cluster while the coordinator runs`, {
+    kind,
+    details,
+    hint: hint === undefined ? advice : `${hint}. Then ${advice}`,
+    cause: error,
+  });
+}
+
+function isTransient(error: unknown): boolean {
+  return error instanceof DavitError && (error.code === "unavailable" || error.code === "timeout");
+}
+
 /** Returns true if the user stopped waiting with Ctrl-C. */
 export function isDetached(context: CliContext): boolean {
   return context.process.exitCode === EXIT.detached;
@@ -105,22 +122,24 @@ export function isDetached(context: CliContext): boolean {
 /** Tracks how long the coordinator has been unreachable, and prints a message when the outage starts and ends. */
 export class OutageTracker {
   readonly #context: CliContext;
+  readonly #operation: BackgroundOperation;
   readonly #print: (line: string) => void;
   #startedAtMs: number | undefined;
 
-  constructor(context: CliContext, print: (line: string) => void) {
+  constructor(context: CliContext, operation: BackgroundOperation, print: (line: string) => void) {
     this.#context = context;
+    this.#operation = operation;
     this.#print = print;
   }
 
-  /** Returns normally if the request should be retried. Otherwise rethrows the error. */
+  /** Returns normally if the request should be retried. Otherwise throws. */
   throwUnlessRetryable(error: unknown): void {
-    const isTransient = error instanceof DavitError && (error.code === "unavailable" || error.code === "timeout");
-    if (!isTransient) throw error;
+    if (!isTransient(error)) throw withOperationNote(error, this.#operation);
     if (this.#startedAtMs === undefined)
       this.#print(`${reasonOf(error)}; trying again for ${formatDuration(RECONNECT_TIMEOUT_MS)}`);
     this.#startedAtMs ??= this.#context.nowMs();
-    if (this.#context.nowMs() - this.#startedAtMs >= RECONNECT_TIMEOUT_MS) throw error;
+    if (this.#context.nowMs() - this.#startedAtMs >= RECONNECT_TIMEOUT_MS)
+      throw withOperationNote(error, this.#operation);
   }
 
   /** Ends the outage, if there is one. Call it after each successful response. */

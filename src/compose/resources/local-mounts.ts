@@ -4,7 +4,7 @@
 import { posix } from "node:path";
 import type { LocalPathsView } from "#contract/volumes/volumes.ts";
 import { hasBackupOrReplica, withSettings } from "#core/commands/volumes/volume-settings.ts";
-import { isSystemPath } from "#core/facts/volumes/host-folders.ts";
+import { isSystemPath } from "#core/facts/volumes/local-data.ts";
 import type { Mount, VolumeMount } from "#core/model/services/mounts.ts";
 import type { VolumeSpec } from "#core/model/services/service-spec.ts";
 import { FOLDER_ROOT, type FolderEntry } from "#core/model/volumes/folder-contents.ts";

@@ -3,8 +3,9 @@
 
 import type { NodeId } from "../base/ids.ts";
 import { hasReleasedResources } from "../facts/services/tasks.ts";
+import { imagePathsOf, tyingDataOf } from "../facts/volumes/local-data.ts";
 import type { Task } from "../model/records.ts";
-import type { TaskTemplate } from "../model/services/service-spec.ts";
+import type { ServiceSpec } from "../model/services/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
 import { isEligibleIfEmpty, filterFailure } from "./filters.ts";
@@ -22,11 +23,11 @@ type PreemptionCandidate = Preemption & { readonly usage: NodeUsage; readonly hi
 
 /** Returns the priority of the task's version. */
 function priorityOf(world: World, task: Task): number {
-  return templateOf(world, task)?.placement.priority ?? 0;
+  return specOfTask(world, task)?.template.placement.priority ?? 0;
 }
 
-function templateOf(world: World, task: Task): TaskTemplate | undefined {
-  return world.state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec.template;
+function specOfTask(world: World, task: Task): ServiceSpec | undefined {
+  return world.state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec;
 }
 
 /**
@@ -82,14 +83,14 @@ function isTerminating({ world, cluster }: SchedulingContext, task: Task): boole
 }
 
 /**
- * Whether a task may be preempted. Job tasks and tasks that write to a volume are never preempted, because their work
- * would be lost.
+ * Whether a task may be preempted. Job tasks and tasks with data are never preempted, because their work would be lost,
+ * or they could run nowhere else.
  */
 function isPreemptible({ world, request }: SchedulingContext, task: Task): boolean {
-  const template = templateOf(world, task);
-  if (template === undefined || task.run !== undefined) return false;
-  if (template.container.mounts.some((mount) => mount.kind === "volume" && !mount.readOnly)) return false;
-  return (template.placement.priority ?? 0) < (request.template.placement.priority ?? 0);
+  const spec = specOfTask(world, task);
+  if (spec === undefined || task.run !== undefined) return false;
+  if (priorityOf(world, task) >= (request.template.placement.priority ?? 0)) return false;
+  return tyingDataOf(spec, imagePathsOf(task, world.state.taskStatus.get(task.id))).length === 0;
 }
 
 /**
@@ -118,6 +119,6 @@ function minimizeVictims(
 
 /** Returns reserved CPUs plus gigabytes of reserved memory. The number serves only to compare tasks. */
 function sizeOf(world: World, task: Task): number {
-  const { cpus = 0, memoryBytes = 0 } = templateOf(world, task)?.resources.reservations ?? {};
+  const { cpus = 0, memoryBytes = 0 } = specOfTask(world, task)?.template.resources.reservations ?? {};
   return cpus + memoryBytes / 1e9;
 }

@@ -8,6 +8,7 @@ import type { NodeId, ServiceId } from "../base/ids.ts";
 import { isHealthy } from "../facts/services/tasks.ts";
 import { brokenLinksOf } from "../facts/stacks/companions.ts";
 import { dataNodesOf, pinOf } from "../facts/volumes/copies.ts";
+import { localDataOf } from "../facts/volumes/local-data.ts";
 import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
 import { dataOf } from "../facts/volumes/task-data.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
@@ -169,10 +170,10 @@ function immovableReason(state: State, { container, onLeaseLost }: TaskTemplate)
       continue;
     if (dataNodesOf(pinOf(state, volume.id)).length > 0) return `its volume ${volume.name} is on one node's disk`;
   }
-  const writableMount = volumeMounts.find((mount) => !mount.readOnly);
-  return writableMount === undefined
+  const written = localDataOf(container).find(({ kind }) => kind === "volume");
+  return written === undefined
     ? undefined
-    : `it writes to volume ${writableMount.volume}, so it would have to stop before another one starts`;
+    : `it writes to volume ${written.source}, so it would have to stop before another one starts`;
 }
 
 export type SingleNodeService = {

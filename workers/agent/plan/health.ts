@@ -1,7 +1,7 @@
 // Evaluates the health of a running container, and decides whether the agent must probe it. ports.ts adds
 // what depends on its listening sockets. Has no side effects.
 
-import { localDataOf } from "#core/facts/volumes/task-data.ts";
+import { localDataOf } from "#core/facts/volumes/local-data.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { firstProtocolWithProbe } from "#core/protocol/agent-features.ts";
 import { hasFailedUndisturbed, imageCheckToRun } from "./image-check.ts";

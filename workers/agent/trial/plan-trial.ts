@@ -1,8 +1,7 @@
 // Decides whether a service can be started on a restored backup beside its live task, and with which container. That
 // container has the task's settings, but nothing through which it could reach or starve the live one. Pure.
 
-import { plainPath } from "#core/facts/volumes/host-folders.ts";
-import { localDataOf } from "#core/facts/volumes/task-data.ts";
+import { localDataOf, plainPath } from "#core/facts/volumes/local-data.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { addedCapabilities } from "#core/model/services/capabilities.ts";
 import { isProgram } from "#core/model/services/program.ts";

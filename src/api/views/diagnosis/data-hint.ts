@@ -17,10 +17,11 @@ import {
   folderPinsOf,
 } from "#core/facts/volumes/host-folders.ts";
 import { imageVolumePinsOf } from "#core/facts/volumes/image-volumes.ts";
+import { leavingAdvice, placeOf } from "#core/facts/volumes/local-data.ts";
 import { volumeNames } from "#core/facts/volumes/per-replica-volumes.ts";
 import { earlierDataNodesOf } from "#core/facts/volumes/removed-volumes.ts";
 import { isConfiguration } from "#core/facts/volumes/sent-files.ts";
-import { leavingAdvice, dataOf, placeOf } from "#core/facts/volumes/task-data.ts";
+import { dataOf } from "#core/facts/volumes/task-data.ts";
 import { isOnlyReplicaLeft } from "#core/facts/volumes/volume-replicas.ts";
 import { servicesMounting } from "#core/facts/volumes/volume-users.ts";
 import type { Service, Task, Volume } from "#core/model/records.ts";

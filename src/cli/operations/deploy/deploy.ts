@@ -13,6 +13,7 @@ import type { ComposeFlags, ComposeResult } from "../load/compose-files.ts";
 import { readGitSource } from "../load/git-source.ts";
 import type { YesFlag } from "../project/conflict.ts";
 import { requireFunctionSupport } from "../project/find-functions.ts";
+import { servicesAfterChange } from "../wait/changed-services.ts";
 import {
   withAcceptedVersion,
   type AwaitedService,
@@ -79,7 +80,7 @@ export async function deployStack(
   await warnAboutVolumes(plan);
   if (flags.dryRun) return servicesBefore;
   // Also wait for the removal of services that are no longer in the file.
-  const servicesAfter = await client("GET /v1/services", { stack: stack.name });
+  const servicesAfter = await servicesAfterChange(context, stack.name, "the deployment");
   const withExpectedVersions = servicesAfter.map((service): AwaitedService => {
     // If the deployment did not change a service, the wait also accepts a rollback to the version that the service had
     // before the deployment. Use the plan to decide whether a service was unchanged. The service's current version

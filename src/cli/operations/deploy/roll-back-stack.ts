@@ -4,6 +4,7 @@ import type { DeployView } from "#contract/services/stacks.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
 import { askYesNo, type CliContext, printInfo, printResult, printTargetCluster } from "../../base/context.ts";
 import type { YesFlag } from "../project/conflict.ts";
+import { servicesAfterChange } from "../wait/changed-services.ts";
 import { type AwaitedService, type WaitFlags, waitUnlessDetached, withExpectedVersion } from "../wait/wait.ts";
 import { renderPlan } from "./render-plan.ts";
 
@@ -24,7 +25,7 @@ export async function returnToGoodDeployment(context: CliContext, name: string, 
       `warning: ${name} is not yet as in its last good deployment. With --yes, this command would also ${plan.needsConsent.join(", ")}`,
     );
   if (flags.dryRun) return;
-  const services = await client("GET /v1/services", { stack: name });
+  const services = await servicesAfterChange(context, name, "the rollback");
   const stepOf = (service: AwaitedService) =>
     plan.steps.find(({ subject }) => subject.kind === "service" && subject.name === service.name);
   const changed = services.filter((service) => ![undefined, "remove"].includes(stepOf(service)?.kind));

@@ -4,7 +4,7 @@
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
-import { leavingAdvice, placeOf } from "#core/facts/volumes/task-data.ts";
+import { leavingAdvice, placeOf } from "#core/facts/volumes/local-data.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { warnOfUnmountedVolumes } from "../deploy/unmounted-volumes.ts";
 import { warnOfHostFolders } from "../volumes/node-change-warnings.ts";

@@ -4,8 +4,8 @@
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { writableHostFolders } from "#core/facts/volumes/host-folders.ts";
+import { placeOf } from "#core/facts/volumes/local-data.ts";
 import { restoreTargetWarnings } from "#core/facts/volumes/restore-warnings.ts";
-import { placeOf } from "#core/facts/volumes/task-data.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 
 /** Leaves out the services that stay on their nodes, and those that are gone. */

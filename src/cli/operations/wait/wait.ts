@@ -231,7 +231,10 @@ async function followProgress(
   onProgress: (progress: readonly ProgressView[]) => void,
 ): Promise<void> {
   const ids = services.map(({ id }) => id);
-  const outage = new OutageTracker(context, (line) => printer.printLine(line));
+  const progressCommand = ["davit service ps", ...services.map(({ name }) => name)].join(" ");
+  const outage = new OutageTracker(context, { operation: "the change", progressCommand }, (line) =>
+    printer.printLine(line),
+  );
   const failures = new RepeatedFailures(options.failFast ? expectedVersions(services) : new Map());
   while (!signal.aborted) {
     try {

@@ -6,10 +6,10 @@ import { deepEqual } from "../../base/canonical.ts";
 import { nodeNamesWithout } from "../../facts/nodes/nodes.ts";
 import { isDesiredOrNotTerminated, serviceNameOf, taskLeaseMs, templateOf } from "../../facts/services/tasks.ts";
 import { nodesWith, tiedNodesOf } from "../../facts/volumes/copies.ts";
+import { localDataOf } from "../../facts/volumes/local-data.ts";
 import { declaredVolumeName, nonTemplateVolumes } from "../../facts/volumes/per-replica-volumes.ts";
 import { expiresWithPreview } from "../../facts/volumes/preview-volumes.ts";
 import { isConfiguration } from "../../facts/volumes/sent-files.ts";
-import { localDataOf } from "../../facts/volumes/task-data.ts";
 import { isMountedOnlyGlobally, mountsVolume } from "../../facts/volumes/volume-users.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import { redirectsOrCompresses } from "../../model/network/ingress.ts";
@@ -24,7 +24,7 @@ import { keptReplicaDataWarnings } from "../volumes/kept-volumes.ts";
 import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { nameWarnings } from "./name-warnings.ts";
 import { placementWarnings } from "./placement-warnings.ts";
-import { sharedVolumeWarning } from "./shared-volumes.ts";
+import { overlapWarning, sharedVolumeWarning } from "./shared-volumes.ts";
 import { traefikWarnings } from "./traefik-warnings.ts";
 
 /**
@@ -57,6 +57,7 @@ export function serviceWarnings(state: State, services: readonly ServiceSpec[]):
     ...nameWarnings(state, services),
     ...portAddressWarnings(state, services),
     ...services.flatMap((service) => sharedVolumeWarning(service, configurationNamesOf(state)) ?? []),
+    ...services.flatMap((service) => overlapWarning(service) ?? []),
     ...services.flatMap((service) => retainedDataNote(service, state.volume.values()) ?? []),
     ...services.flatMap((service) =>
       service.mode.kind === "replicated" ? keptReplicaDataWarnings(state, service, service.mode.replicas) : [],

@@ -2,11 +2,13 @@
 
 import { type Build, supports } from "../../model/features.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
+import { isWritableVolume } from "../../model/services/mounts.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
 
 /**
  * Whether the old task must stop before its replacement starts. This is the case if both would write to the same
- * volume, or if the task must never run in two places at the same time (`onLeaseLost` is "stop").
+ * volume, or if the task must never run in two places at the same time (`onLeaseLost` is "stop"). Other data
+ * decides only the default order, which a Compose file can overrule.
  */
 export function needsStopFirst(template: TaskTemplate): boolean {
   return stopFirstReason(template) !== undefined;
@@ -14,8 +16,8 @@ export function needsStopFirst(template: TaskTemplate): boolean {
 
 export function stopFirstReason({ onLeaseLost, container }: TaskTemplate): string | undefined {
   if (onLeaseLost === "stop") return "it must never run twice";
-  const mount = container.mounts.find((each) => each.kind === "volume" && !each.readOnly);
-  return mount && `it can write to ${mount.target}`;
+  const volume = container.mounts.find(isWritableVolume);
+  return volume && `it can write to ${volume.target}`;
 }
 
 /** Whether a function is not restarted for an older agent's runtime, because that agent would lose its requests. */

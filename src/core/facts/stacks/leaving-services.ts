@@ -8,7 +8,7 @@ import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.t
 import type { State } from "../../model/world.ts";
 import { specOf } from "../services/current-version.ts";
 import { currentRolloutOf } from "../services/rollouts.ts";
-import { localDataOf } from "../volumes/task-data.ts";
+import { localDataOf } from "../volumes/local-data.ts";
 import { changeResultOf } from "./change-result.ts";
 import type { ServiceUse } from "./service-uses.ts";
 

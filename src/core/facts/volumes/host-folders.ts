@@ -11,15 +11,8 @@ import { findUnmetConstraint } from "../nodes/node-constraints.ts";
 import { type Sidecar, sidecarsByMainId } from "../services/sidecars.ts";
 import { dataNodesOf, isGlobalService } from "./copies.ts";
 import { findImageVolumePin, imageVolumePinsOf, tyingImagePaths } from "./image-volumes.ts";
+import { isSystemPath, plainPath } from "./local-data.ts";
 import { volumeNames } from "./per-replica-volumes.ts";
-
-/** The paths that hold no data of a service. Below some of them there may be data, as in /etc/letsencrypt. */
-const SYSTEM_PATHS = [
-  /^\/(dev|proc|sys|boot|run(?!\/media\/)|var\/run|(usr\/)?(s?bin|lib|lib64)|usr\/share\/zoneinfo)(\/|$)/,
-  /^\/(|etc|usr|var|tmp|tmp\/\.X11-unix|var\/log(\/journal)?|var\/lib\/docker(\/containers|\/volumes)?)$/,
-  /^\/etc\/(localtime|timezone|hosts|hostname|resolv\.conf|passwd|group|machine-id|os-release|ssl\/certs)$/,
-  /\.sock(et)?$/,
-];
 
 export type HostFolder = { readonly path: string; readonly target: string; readonly readOnly: boolean };
 type Mounter = Pick<ServiceSpec, "template" | "unpinned">;
@@ -33,19 +26,8 @@ export function pinnedBindMounts({ template, unpinned = [] }: Mounter): readonly
   );
 }
 
-export function plainPath(path: string): string {
-  return `/${path
-    .split("/")
-    .filter((part) => part !== "" && part !== ".")
-    .join("/")}`;
-}
-
 export function hostFoldersOf(spec: Mounter): readonly HostFolder[] {
   return pinnedBindMounts(spec).filter(({ path }) => !isSystemPath(path));
-}
-
-export function isSystemPath(path: string): boolean {
-  return SYSTEM_PATHS.some((pattern) => pattern.test(path));
 }
 
 export function writableHostFolders(spec: Mounter): readonly string[] {

@@ -9,7 +9,7 @@ import { type ContainerSpec, isJobMode, type ServiceSpec } from "../../model/ser
 import { findCluster, type State } from "../../model/world.ts";
 import type { Sidecar } from "../services/sidecars.ts";
 import { passesOnImageVolumes } from "./image-volumes.ts";
-import { localDataOf } from "./task-data.ts";
+import { localDataOf } from "./local-data.ts";
 
 const MAX_HOSTNAME_CHARS = 63;
 const DOCKER_SOCKET = /\/docker\.sock$|^(\/var)?\/run\/?$/;

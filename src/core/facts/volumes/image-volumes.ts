@@ -3,11 +3,12 @@
 // ones, and a service with one replica waits for that node. Pure.
 
 import type { NodeId } from "../../base/ids.ts";
-import type { Task } from "../../model/records.ts";
+import type { Task, TaskStatus } from "../../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 import type { ImageVolumePin } from "../../model/volumes/volume-pin.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { needsStopFirst } from "../services/stop-first.ts";
+import { imagePathsOf, localDataOf, placeOf } from "./local-data.ts";
 
 export function imageVolumePinsOf({ cluster }: State): readonly ImageVolumePin[] {
   return cluster.values().next().value?.imageVolumePins ?? [];
@@ -25,10 +26,21 @@ export function findImageVolumePin(
   );
 }
 
-/** Tasks that run side by side must not write to the same files. */
-export function passesOnImageVolumes({ mode, template, update, rollback }: ServiceSpec): boolean {
-  const overlaps = update.strategy !== undefined || [update, rollback].some(({ order }) => order === "start-first");
+/** Tasks that run side by side must not write to the same files. A rollback's order gives way to the data instead. */
+export function passesOnImageVolumes({ mode, template, update }: ServiceSpec): boolean {
+  const overlaps = update.strategy !== undefined || update.order === "start-first";
   return !isJobMode(mode) && (!overlaps || needsStopFirst(template));
+}
+
+/** Returns why a new task cannot start first even if the file says so: it takes over the old one's image volumes. */
+export function handOverReason(
+  spec: ServiceSpec,
+  old: { readonly record: Task; readonly status: TaskStatus | undefined },
+): string | undefined {
+  if (!passesOnImageVolumes(spec)) return undefined;
+  const paths = imagePathsOf(old.record, old.status);
+  const data = localDataOf(spec.template.container, paths).find(({ kind }) => kind === "imageVolume");
+  return data && `it writes to ${placeOf(data)}`;
 }
 
 /** Returns those of the image's paths that make the service wait for its node. Several replicas fail over instead. */

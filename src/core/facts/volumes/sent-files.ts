@@ -7,7 +7,8 @@ import type { TaskTemplate } from "../../model/services/service-spec.ts";
 import { type SentFiles, type VolumeEdit, allSentFilesOf, type KnownFiles } from "../../model/volumes/sent-files.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { copiesWith, pinOf } from "./copies.ts";
-import { isWithin, plainPath } from "./host-folders.ts";
+import { isWithin } from "./host-folders.ts";
+import { plainPath } from "./local-data.ts";
 
 /** False for a folder that has always been missing or empty. */
 export function hasSentFiles(volume: Volume): boolean {

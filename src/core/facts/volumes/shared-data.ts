@@ -9,7 +9,7 @@ import { type State, volumeByName } from "../../model/world.ts";
 import { specOf } from "../services/current-version.ts";
 import { dataNodesOf, isGlobalService } from "./copies.ts";
 import { folderPinsOf, isOnNetworkAnywhere, isPinOf } from "./host-folders.ts";
-import { localDataOf } from "./task-data.ts";
+import { localDataOf } from "./local-data.ts";
 
 /** Returns what a node has last found in a place. */
 export type DatabaseLookup = (nodeId: NodeId, place: DataPlace) => FoundDatabase | undefined;

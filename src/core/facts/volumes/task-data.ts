@@ -1,49 +1,20 @@
-// Answers what data a task has, and on which node. A named volume, a `./folder` and a `./file` are volumes, which davit
-// can copy. An image's VOLUME and a host's folder stay on their node. Pure.
+// Answers on which node a service has its data, and whether its replicas wait for that node. Pure.
 
 import type { NodeId } from "../../base/ids.ts";
 import type { Service } from "../../model/records.ts";
-import type { ContainerSpec, ServiceSpec } from "../../model/services/service-spec.ts";
+import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import type { FolderPin } from "../../model/volumes/volume-pin.ts";
 import { type State, volumeByName } from "../../model/world.ts";
 import { servicesAwaiting } from "../services/completion.ts";
 import { specOf } from "../services/current-version.ts";
 import { dataNodesOf, isGlobalService, nodesWith, pinOf } from "./copies.ts";
-import {
-  isSystemPath,
-  folderPinsOf,
-  isExcludedByName,
-  isPinOf,
-  nodeOfPin,
-  plainPath,
-  slotsOf,
-} from "./host-folders.ts";
+import { folderPinsOf, isExcludedByName, isPinOf, nodeOfPin, slotsOf } from "./host-folders.ts";
 import { imageVolumePinsOf, passesOnImageVolumes, tyingImagePaths } from "./image-volumes.ts";
+import { type LocalData, tyingDataOf } from "./local-data.ts";
 import { mountedVolumeName } from "./per-replica-volumes.ts";
 import { isConfiguration } from "./sent-files.ts";
 
-export type LocalData = {
-  readonly kind: "volume" | "imageVolume" | "hostFolder";
-  /** The path in the container. */
-  readonly target: string;
-  /** The name of the volume, or the path on the host or in the image. */
-  readonly source: string;
-};
-
-/** Returns the places where a container's writes outlast it. `imagePaths` are those of its image's VOLUME. */
-export function localDataOf(
-  { mounts }: Pick<ContainerSpec, "mounts">,
-  imagePaths: readonly string[] = [],
-): readonly LocalData[] {
-  const mounted = mounts.flatMap((mount): readonly LocalData[] => {
-    const { target } = mount;
-    if (mount.kind === "volume" && !mount.readOnly) return [{ kind: "volume", target, source: mount.volume }];
-    const isHostFolder = mount.kind === "bind" && !mount.readOnly && !isSystemPath(plainPath(mount.source));
-    return isHostFolder ? [{ kind: "hostFolder", target, source: plainPath(mount.source) }] : [];
-  });
-  const unmounted = imagePaths.filter((path) => !mounts.some(({ target }) => target === path));
-  return [...mounted, ...unmounted.map((path) => ({ kind: "imageVolume", target: path, source: path }) as const)];
-}
+export { localDataOf } from "./local-data.ts";
 
 /** For an image's VOLUME, `source` is the name of its Docker volume. */
 export type PlacedData = LocalData & {
@@ -77,9 +48,7 @@ export function dataOf(state: State, service: Service): readonly PlacedData[] {
     nodeId: nodeOfPin(state, pin)?.id ?? pin.nodeId,
   });
   const keptData = (kind: LocalData["kind"], imagePaths?: readonly string[]): readonly LocalData[] =>
-    localDataOf(spec.template.container, imagePaths).filter(
-      (data) => data.kind === kind && spec.unpinned?.includes(plainPath(data.target)) !== true,
-    );
+    tyingDataOf(spec, imagePaths).filter((data) => data.kind === kind);
   const folders = folderPinsOf(state)
     .filter((pin) => isPinOf(service, pin))
     .flatMap((pin) =>
@@ -112,16 +81,4 @@ function volumeDataOf(state: State, { template }: ServiceSpec, slot: number): re
     const nodeIds = slot === 0 ? nodesWith(pin, "current") : dataNodesOf(pin);
     return nodeIds.map((nodeId) => ({ ...data, nodeId, isAwaited: !isConfiguration(state, volume) }));
   });
-}
-
-/** Returns the name under which users know the data. */
-export function placeOf({ kind, source, target }: LocalData): string {
-  return kind === "imageVolume" ? `its image's volume ${target}` : source;
-}
-
-/** Says how an image's volume or a host's folder gets to another node, while its own node works. */
-export function leavingAdvice({ kind, source, target }: LocalData): string {
-  return kind === "imageVolume"
-    ? `make ${target} a named volume, which davit volume move can move: declare "NAME: { name: ${source} }" under volumes, mount it as NAME:${target}, and deploy`
-    : "copy the folder to another node and deploy with the constraint node.hostname == THAT_NODE";
 }

@@ -1,5 +1,7 @@
 // Exports the types of container mounts, and defines the constants for their volumes and configs. Pure.
 
+import type { Mount, VolumeMount } from "#contract/services/container.ts";
+
 export type {
   BindMount,
   ConfigFile,
@@ -33,3 +35,8 @@ export type ImageVolumes = Readonly<Record<string, string>>;
 export const MAX_IMAGE_VOLUMES = 64;
 
 export const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
+
+/** Of all kinds of data, only this one never has an old and a new task at once, whatever the Compose file says. */
+export function isWritableVolume(mount: Mount): mount is VolumeMount & { readonly readOnly: false } {
+  return mount.kind === "volume" && !mount.readOnly;
+}

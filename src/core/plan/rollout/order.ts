@@ -4,9 +4,9 @@
 import type { UpdateOrderView } from "#contract/services/stacks.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { stopFirstReason } from "../../facts/services/stop-first.ts";
-import { plainPath } from "../../facts/volumes/host-folders.ts";
 import { usesDocker } from "../../facts/volumes/hostnames.ts";
-import { localDataOf, placeOf } from "../../facts/volumes/task-data.ts";
+import { handOverReason } from "../../facts/volumes/image-volumes.ts";
+import { imagePathsOf, localDataOf, placeOf, plainPath } from "../../facts/volumes/local-data.ts";
 import { supports } from "../../model/features.ts";
 import { isProgram } from "../../model/services/program.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
@@ -42,7 +42,8 @@ export function orderOf(view: ClusterView, snapshot: ServiceSnapshot, slot: Slot
   // After a failed update, the newest task is not the one that serves.
   const serving = slot.active.find(({ isHealthy }) => isHealthy) ?? oldTask;
   const reason =
-    stopFirstReason(version.spec.template) ?? (chosen === undefined ? overlapRisk(view, snapshot, serving) : undefined);
+    stopFirstReason(version.spec.template) ??
+    (chosen === undefined ? overlapRisk(view, snapshot, serving) : handOverReason(version.spec, serving));
   if (reason !== undefined) return { kind: "stop-first", reason };
   const target = { slot: slot.slot, boundNodeId: slot.boundNodeId };
   const nodeFor = (more: Partial<Parameters<ClusterView["simulatePlacement"]>[2]>): NodeId | undefined =>
@@ -65,7 +66,7 @@ function overlapRisk(view: ClusterView, snapshot: ServiceSnapshot, oldTask: Eval
   const { template, ingress = [] } = snapshot.version.spec;
   const { record, status, isHealthy } = oldTask;
   const templates = [template, oldTask.template ?? template];
-  const imagePaths = Object.keys(status?.imageVolumes ?? {});
+  const imagePaths = imagePathsOf(record, status);
   const [data] = templates.flatMap(({ container }) => localDataOf(container, imagePaths));
   if (data !== undefined) return `it writes to ${placeOf(data)}`;
   const [use] = EXCLUSIVE_USES.find(([, applies]) => templates.some(applies)) ?? [];

@@ -2,6 +2,8 @@
 
 import { isPausedByFailure } from "../../facts/services/rollouts.ts";
 import { failedAttempts, failureCauseOf } from "../../facts/services/tasks.ts";
+import { imagePathsOf, tyingDataOf } from "../../facts/volumes/local-data.ts";
+import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts";
 
@@ -17,7 +19,7 @@ const MAX_MOVES = 2;
  */
 export function reasonToRetryElsewhere(
   view: ClusterView,
-  { service, rollout }: ServiceSnapshot,
+  { service, rollout, versionOf }: ServiceSnapshot,
   task: EvaluatedTask,
   failedPredecessors: number,
 ): string | undefined {
@@ -27,15 +29,16 @@ export function reasonToRetryElsewhere(
   if (failedPredecessors >= MAX_MOVES || failureCauseOf(status) === "image_unknown") return undefined;
   // A rollout that failed keeps its failed task for inspection.
   if (rollout?.toVersion === record.specVersion && isPausedByFailure(rollout)) return undefined;
-  if (record.boundNodeId !== undefined || record.isPrepareOnly === true || hasLocalData(view, task)) return undefined;
+  if (record.boundNodeId !== undefined || record.isPrepareOnly === true) return undefined;
+  if (hasDataOnNode(view, task, versionOf(record.specVersion)?.spec)) return undefined;
   const target = view.simulatePlacement(service, record.specVersion, { slot: record.slot, replacedTask: task });
   const failingNodeIds = view.usage.failingNodes(service.id, record.specVersion, view.nowMs);
   if (target === undefined || failingNodeIds.has(target.nodeId)) return undefined;
   return `${view.nodeName(record.nodeId)} cannot create it: ${status.reason}`;
 }
 
-/** Whether the task has a pinned volume (one whose data is on a specific node) or writes to a folder of its host. */
-function hasLocalData(view: ClusterView, { record, template }: EvaluatedTask): boolean {
-  const writesToHost = template?.container.mounts.some((mount) => mount.kind === "bind" && !mount.readOnly) === true;
-  return writesToHost || view.usage.pinnedVolumesOf(record.volumes).length > 0;
+/** A volume counts only once its data is on a specific node, but then even if the task only reads it. */
+function hasDataOnNode(view: ClusterView, { record, status }: EvaluatedTask, spec: ServiceSpec | undefined): boolean {
+  const data = spec === undefined ? [] : tyingDataOf(spec, imagePathsOf(record, status));
+  return data.some(({ kind }) => kind !== "volume") || view.usage.pinnedVolumesOf(record.volumes).length > 0;
 }

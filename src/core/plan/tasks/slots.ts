@@ -13,6 +13,7 @@ import {
 } from "../../facts/services/rollouts.ts";
 import { needsStopFirst } from "../../facts/services/stop-first.ts";
 import { safeReplacementDelayMs } from "../../facts/services/tasks.ts";
+import { handOverReason } from "../../facts/volumes/image-volumes.ts";
 import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
@@ -378,12 +379,13 @@ function findOutdatedBlocker(
 ): EvaluatedTask | undefined {
   if (rollout === undefined || isPausedByFailure(rollout) || runsBothVersions(rollout) || !task.isCurrent)
     return undefined;
-  if (chosenOrderOf(version.spec, service.isRollback) === "start-first") return undefined;
+  const startsFirst = chosenOrderOf(version.spec, service.isRollback) === "start-first";
   return slot.active.find(
     (other) =>
       other.record.nodeId !== undefined &&
       !other.isCurrent &&
       !other.isOnLostNode &&
+      (!startsFirst || handOverReason(version.spec, other) !== undefined) &&
       reasonToMove(view, other) === undefined,
   );
 }

@@ -4,8 +4,8 @@
 
 import { serviceNameOf, templateOf } from "../../facts/services/tasks.ts";
 import { isGlobalService, nodesWith, tiedNodesOf } from "../../facts/volumes/copies.ts";
+import { localDataOf } from "../../facts/volumes/local-data.ts";
 import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
-import { localDataOf } from "../../facts/volumes/task-data.ts";
 import type { Task } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import type { ClusterUsage } from "../../place/cluster-usage.ts";

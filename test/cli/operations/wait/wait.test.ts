@@ -9,6 +9,7 @@ import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { UNTIL_DONE } from "#test/fakes/world-model.ts";
 import { Harness, type HarnessOptions, renderScreen } from "../../harness.ts";
+import { localProject } from "../../local-project.ts";
 import { progressView, taskView } from "../../views.ts";
 
 async function deployWeb(options: HarnessOptions = {}): Promise<Serving & { readonly cli: Harness }> {
@@ -299,15 +300,32 @@ describe("a coordinator that becomes unreachable during a wait", () => {
     async (timeout, waitedMs) => {
       const { code, cli } = await drainWith(Infinity, "--timeout", timeout);
       expect([code, cli.nowMs - new Harness().nowMs]).toEqual([5, waitedMs]);
+      expect(cli.stderr).toContain("the drain goes on in the cluster while the coordinator runs");
     },
   );
 
-  test("a waiting command exits with 5 when the coordinator stays unreachable", async () => {
+  test("a waiting command exits with 5 when the coordinator stays unreachable, and says that the change goes on", async () => {
     const { client } = await deployWeb();
     const gone = createClient({ kind: "socket", socketPath: "/nonexistent/davit.sock" });
     const cli = new Harness({ client: withProgress(client, (...query) => gone.watchProgress(...query)) });
     expect(await cli.run("service", "update", "shop_web", "--force")).toBe(5);
     expect(cli.stderr.match(/trying again/g)).toHaveLength(1);
     expect(cli.stderr).toMatch(/^davit: the coordinator does not answer at \/nonexistent/m);
+    expect(cli.stderr).toContain("the change goes on in the cluster while the coordinator runs");
+    expect(cli.stderr).toContain("see its progress: davit service ps shop_web");
+  });
+
+  test.each([
+    ["deploy", "the deployment"],
+    ["rollback", "the rollback"],
+  ])("if the connection breaks right after its plan, davit %s says that %s goes on", async (command, operation) => {
+    const { client, davit, harness } = await localProject('web: {image: "web:${TAG:-1}"}');
+    for (const TAG of ["1", "2"]) await davit("deploy -d", { env: { TAG } });
+    const ask: CallRoute = (route, ...rest) =>
+      cli.stdout.includes("1 change") ? Promise.reject(broken) : client(route, ...rest);
+    const cli = harness({ client: Object.assign(ask, client) });
+    expect(await cli.run(command)).toBe(5);
+    expect(cli.stderr).toContain(`${operation} goes on in the cluster`);
+    expect(cli.stderr).toContain("see its progress: davit stack ps shop");
   });
 });

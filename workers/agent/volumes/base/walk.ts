@@ -36,6 +36,22 @@ export function walk(root: string, enters: (folder: WalkedEntry) => boolean = ()
   return walkFolder(Buffer.from(`${root}/`), "", 0, enters);
 }
 
+/** Yields what is directly in a folder. Yields nothing if `location` is a link. */
+export function childrenOf(location: Buffer): AsyncGenerator<WalkedEntry> {
+  return walkFolder(location, "", 0, () => false);
+}
+
+/** Returns the sorted names in a folder. Rejects if `location` is a link. */
+export async function namesIn(location: Buffer): Promise<readonly string[]> {
+  await using handle = await open(location, FOLDER_FLAGS);
+  return await sortedNames(`/proc/self/fd/${handle.fd}`);
+}
+
+async function sortedNames(opened: string): Promise<readonly string[]> {
+  const names = (await ignoreMissingFile(readdir(opened, { encoding: "buffer" }))) ?? [];
+  return names.map((bytes) => Buffer.from(bytes).toString("latin1")).sort();
+}
+
 /**
  * Reads a folder through its file descriptor. A program may replace a folder with a link at any time, and a whole path
  * would then lead out of the volume.
@@ -50,8 +66,7 @@ async function* walkFolder(
   await using handle = await ignoreMissingFile(open(location, FOLDER_FLAGS));
   if (handle === undefined) return;
   const opened = `/proc/self/fd/${handle.fd}`;
-  const names = (await ignoreMissingFile(readdir(opened, { encoding: "buffer" }))) ?? [];
-  for (const name of names.map((bytes) => Buffer.from(bytes).toString("latin1")).sort()) {
+  for (const name of await sortedNames(opened)) {
     const stats = await ignoreMissingFile(lstat(fullPath(opened, name)));
     if (stats === undefined) continue;
     const path = folder + name;

@@ -16,7 +16,7 @@ import { dataPathOf } from "../base/volume-access.ts";
 import { ignoreMissingFile, walk, type WalkedEntry } from "../base/walk.ts";
 
 /** Equal to no local file. A volume with more than a deployment can send has been written to anyway. */
-const UNREAD = "unread";
+export const UNREAD = "unread";
 
 export type FolderFile = ListedFile & Pick<WalkedEntry, "stats">;
 
@@ -49,7 +49,8 @@ function lineOf({ path, content }: ListedFile): Buffer {
   return Buffer.from(`${JSON.stringify({ path, content })}\n`);
 }
 
-async function contentOf({ location, stats }: WalkedEntry): Promise<string> {
+/** Follows no link, and reads no more than the size in `stats`. */
+export async function contentOf({ location, stats }: Pick<WalkedEntry, "location" | "stats">): Promise<string> {
   const hash = createHash("sha256");
   if (stats.isDirectory()) return DIRECTORY;
   if (stats.isSymbolicLink()) return linkContent(await readlink(location), (bytes) => hash.update(bytes).digest("hex"));
