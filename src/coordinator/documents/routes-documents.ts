@@ -156,7 +156,7 @@ export class RoutesBuilder {
 
   /** Returns the leaving services. They share routes with their successors, so their stacks are rebuilt as a whole. */
   #trackLeaving(state: State): readonly Service[] {
-    const leaving = [...state.service.values().filter((service) => service.leaving !== undefined)];
+    const leaving = [...state.service.values()].filter((service) => service.leaving !== undefined);
     const stacks = new Set(leaving.map(({ stack }) => stack));
     const affected = stacks.union(this.#stacksWithLeaving);
     if (affected.size > 0)

@@ -12,6 +12,7 @@ import type { RegistryLogin } from "./access/registry-login.ts";
 import type { Secret, SecretValue } from "./access/secret.ts";
 import type { NotificationChannel } from "./cluster/notification-channel.ts";
 import type { RestoreRecord } from "./cluster/restore.ts";
+import type { Deployment, Leaving } from "./deployment.ts";
 import type { AcmeAccount, CertificateAuthority, Certificate } from "./network/certificate.ts";
 import type { IngressSpec, TrustedProxies } from "./network/ingress.ts";
 import type { MeshEndpoint } from "./network/mesh-endpoint.ts";
@@ -20,7 +21,6 @@ import type { JumpHost, RemovedNode, VolumeDeletion } from "./nodes/host-leftove
 import type { LogRetention } from "./nodes/log-retention.ts";
 import type { NodeConditions } from "./nodes/node-conditions.ts";
 import type { NodeInvitation } from "./nodes/node-invitation.ts";
-import type { Deployment, Leaving } from "./services/deployment.ts";
 import type { StoredImage } from "./services/image.ts";
 import type { JobRun, JobState } from "./services/job.ts";
 import type { ImageVolumes, ConfigFile } from "./services/mounts.ts";

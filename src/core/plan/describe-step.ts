@@ -59,11 +59,9 @@ export function describeStep(step: Step, state: State): string {
     case "removeServiceRecords":
       return `clear the records of removed service ${step.serviceId}`;
     case "job":
-      return `save the state of job ${state.service.get(step.job.id)?.name ?? step.job.id}`;
     case "run":
-      return `run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}: ${step.run.state}${step.reason === "" ? "" : `: ${step.reason}`}`;
     case "removeRun":
-      return `delete run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}`;
+      return describeJobStep(step, state);
     case "quarantineAddresses":
     case "freeAddresses":
     case "removeConfigs":
@@ -79,6 +77,17 @@ function describeCreation(step: Extract<Step, { kind: "create" }>, state: State)
   const nodeSuffix = task.nodeId === undefined ? "" : ` on ${nodeName(state, task.nodeId)}`;
   const waitSuffix = task.nodeId === undefined ? `; it waits: ${task.waitReason ?? "no node yet"}` : "";
   return `${task.isPrepareOnly === true ? "prepare" : "create"} ${taskName(task, state)} (version ${task.specVersion})${nodeSuffix}: ${step.reason}${waitSuffix}`;
+}
+
+function describeJobStep(step: Extract<Step, { kind: "job" | "run" | "removeRun" }>, state: State): string {
+  switch (step.kind) {
+    case "job":
+      return `save the state of job ${state.service.get(step.job.id)?.name ?? step.job.id}`;
+    case "run":
+      return `run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}: ${step.run.state}${step.reason === "" ? "" : `: ${step.reason}`}`;
+    case "removeRun":
+      return `delete run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}`;
+  }
 }
 
 function describeCleanup(

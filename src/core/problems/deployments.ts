@@ -1,8 +1,8 @@
 // Finds the stacks that a failed deployment has left between two versions of the application. Pure.
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import { deploymentsByStack, servicesOfStack } from "../facts/cluster/deployments.ts";
 import { changeResultOf } from "../facts/stacks/change-result.ts";
-import { deploymentsByStack, servicesOfStack } from "../facts/stacks/deployments.ts";
 import { describeMixture } from "../facts/stacks/mixture.ts";
 import type { Service } from "../model/records.ts";
 import type { State } from "../model/world.ts";

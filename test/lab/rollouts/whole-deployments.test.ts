@@ -120,7 +120,7 @@ test("after two failed releases, one rollback returns all services to the last g
   await deploy(release("v0", "v1"));
   expect(await deploy(release("crashes", "v2"), 6)).toContain("twice_worker stays on the new version");
   await deploy(release("crashes", "v3"), 6);
-  await waitUntil("only the worker is new", 30_000, async () => `${await running()}` === "api v1,web v1,worker v3");
+  await waitUntil("only the worker is new", 30_000, async () => (await running()).join() === "api v1,web v1,worker v3");
   expect(await site.must("davit rollout history")).toMatch(/3 .*failed: api.*\n2 .*failed: api.*\n1 <.*succeeded/);
   await site.must("davit rollback");
   expect(await running()).toEqual(["api v1", "web v1", "worker v1"]);

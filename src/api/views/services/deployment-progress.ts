@@ -1,8 +1,8 @@
 // Computes the parts of a service's progress that depend on the rest of its deployment. Pure.
 
 import type { ProgressView } from "#contract/cluster/system.ts";
+import { deploymentsOf, deploymentToReturnTo } from "#core/facts/cluster/deployments.ts";
 import { changeResultOf } from "#core/facts/stacks/change-result.ts";
-import { deploymentsOf, deploymentToReturnTo } from "#core/facts/stacks/deployments.ts";
 import { describeMixture } from "#core/facts/stacks/mixture.ts";
 import type { Service } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";

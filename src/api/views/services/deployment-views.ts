@@ -4,9 +4,9 @@ import type { DeployedServiceView, DeploymentView } from "#contract/services/sta
 import { optionalField } from "#core/base/optional-field.ts";
 import { describeDigestChange } from "#core/commands/images/image-digests.ts";
 import { describeSpecChange } from "#core/commands/services/describe-change.ts";
+import { deploymentToReturnTo, deploymentToUndo } from "#core/facts/cluster/deployments.ts";
 import { currentHistoryOf } from "#core/facts/stacks/deployment-history.ts";
-import { deploymentToReturnTo, deploymentToUndo } from "#core/facts/stacks/deployments.ts";
-import type { DeployedService } from "#core/model/services/deployment.ts";
+import type { DeployedService } from "#core/model/deployment.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 import { toIsoTime } from "../base/view-helpers.ts";
 

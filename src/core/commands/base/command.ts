@@ -9,6 +9,8 @@ import type { NextRunTime } from "../../model/services/job.ts";
 import type { StackSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 
+export { eventOf, standardEvent } from "../../model/events.ts";
+
 /** Services and volumes that a request describes in full, as it has sent them. */
 export type SuppliedSpecs = Pick<StackSpec, "services" | "volumes">;
 
@@ -161,17 +163,4 @@ export function outcomeOf<Result>(
   events: readonly EventDraft[] = [],
 ): CommandOutcome<Result> {
   return { ...unchanged(result), changes, events };
-}
-
-type EventSubject = Pick<EventDraft["subject"], "id" | "name">;
-
-/** Creates an event. Its type starts with the kind of its subject, as in "volume.removed". */
-export function eventOf(type: string, { id, name }: EventSubject, message: string): EventDraft {
-  return { type, subject: { kind: type.slice(0, type.indexOf(".")), id, name }, message };
-}
-
-/** Creates an event whose message follows from its type, like "service shop_web updated: image web:v1 → web:v2". */
-export function standardEvent(type: string, subject: EventSubject, detail = ""): EventDraft {
-  const [kind, verb] = type.replaceAll("_", " ").split(".");
-  return eventOf(type, subject, `${kind} ${subject.name} ${verb}${detail === "" ? "" : `: ${detail}`}`);
 }

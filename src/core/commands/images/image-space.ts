@@ -1,11 +1,11 @@
 // Decides which images may go when disk space is short: on nodes, which can fetch them again, and on the coordinator,
 // where they are then lost. The images of what runs, and of what a rollback would choose, stay everywhere. Pure.
 
+import { versionsKeptForRollback } from "../../facts/cluster/deployments.ts";
 import { findRolledBackVersion, imagesHeldByRejections } from "../../facts/services/rolled-back-images.ts";
 import { isGoodVersion, lastGoodVersion } from "../../facts/services/rollouts.ts";
 import { hasReleasedResources } from "../../facts/services/tasks.ts";
 import { rollbackTarget, versionsOf } from "../../facts/services/versions.ts";
-import { versionsKeptForRollback } from "../../facts/stacks/deployments.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { blobsOf, shortReference, type StoredImage, totalBytes } from "../../model/services/image.ts";
 import { type State, versionKey } from "../../model/world.ts";

@@ -3,10 +3,10 @@
 
 import { DavitError } from "../../base/errors.ts";
 import { optionalField } from "../../base/optional-field.ts";
+import { versionsKeptForRollback } from "../../facts/cluster/deployments.ts";
 import { missingImages } from "../../facts/cluster/missing-items.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
 import { imagesAfterRemoval, imagesHeldByRejections } from "../../facts/services/rolled-back-images.ts";
-import { versionsKeptForRollback } from "../../facts/stacks/deployments.ts";
 import { droppedImagesOf } from "../../facts/stacks/removed-needs.ts";
 import type { MissingImage, MissingItem } from "../../model/cluster/restore.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
@@ -139,7 +139,7 @@ export function removeImage(selector: ImageSelector): Command<readonly StoredIma
 export function recordRejections(
   state: State,
   removed: readonly Service[],
-  { isConfined }: Pick<CommandContext, "isConfined">,
+  { isConfined }: CommandContext,
 ): readonly Change[] {
   return imagesAfterRemoval(state, removed)
     .filter(({ stack }) => stack !== undefined || isConfined !== true)

@@ -3,9 +3,9 @@
 import { DavitError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import { parseCidr } from "../../base/ip-address.ts";
-import { returnableServices } from "../../facts/stacks/deployments.ts";
+import { returnableServices } from "../../facts/cluster/deployments.ts";
 import { nextServiceAddress } from "../../model/network/subnets.ts";
-import type { Change, Service } from "../../model/records.ts";
+import type { Service } from "../../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 import { findCluster, type State } from "../../model/world.ts";
 import type { ChangeSet } from "../base/change-set.ts";
@@ -23,11 +23,6 @@ export function releaseAddress(changeSet: ChangeSet, { address }: Service): void
   if (address !== undefined) changeSet.addChange({ op: "put", kind: "quarantinedAddress", record: { id: address } });
 }
 
-/** Ends the release of the address with which a service returns. */
-export function reclaimAddress(state: State, { address = "" }: Service): readonly Change[] {
-  return state.quarantinedAddress.has(address) ? [{ op: "delete", kind: "quarantinedAddress", id: address }] : [];
-}
-
 /** Returns a function that allocates the next free address. That function throws `conflict` if none is left. */
 export function createAddressAllocator(state: State): () => string {
   const cluster = findCluster(state);
@@ -35,7 +30,8 @@ export function createAddressAllocator(state: State): () => string {
   const newestService = services.sort((a, b) => a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1)).at(-1);
   const usedAddresses = new Set([
     // Proxies remember the address of a name, so a service that a rollback brings back needs its own again.
-    ...[...services, ...returnableServices(state)].flatMap(({ address }) => address ?? []),
+    ...returnableServices(state).flatMap(({ lastRecord }) => lastRecord?.address ?? []),
+    ...services.flatMap(({ address }) => address ?? []),
     ...state.quarantinedAddress.keys(),
   ]);
   let lastAddress = newestService?.address;

@@ -1,11 +1,11 @@
 // Manages the version history of a service: adds the next version, and deletes old ones. Pure.
 
 import { optionalField } from "../../base/optional-field.ts";
+import { versionsKeptForRollback } from "../../facts/cluster/deployments.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
 import { findRolledBackVersion } from "../../facts/services/rolled-back-images.ts";
 import { isGoodVersion, isRejected, phaseOf } from "../../facts/services/rollouts.ts";
 import { versionsOf } from "../../facts/services/versions.ts";
-import { versionsKeptForRollback } from "../../facts/stacks/deployments.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { VERSION_HISTORY_LIMIT } from "../../model/records.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";

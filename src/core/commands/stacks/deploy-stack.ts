@@ -5,10 +5,10 @@
 import type { DeployStepView } from "#contract/services/stacks.ts";
 import { DavitError } from "../../base/errors.ts";
 import { dashboardOf } from "../../facts/access/dashboard.ts";
+import { deploymentsOf } from "../../facts/cluster/deployments.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { findKeptImage, keptImageWarnings } from "../../facts/services/rolled-back-images.ts";
 import { historyChanges } from "../../facts/stacks/deployment-history.ts";
-import { deploymentsOf } from "../../facts/stacks/deployments.ts";
 import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
 import type { MissingItem } from "../../model/cluster/restore.ts";
 import { namedConfigsOf } from "../../model/services/named-config.ts";
@@ -292,7 +292,10 @@ export function removeStack(input: {
       allocateAddress: createAddressAllocator(state),
       ports: new Map(),
     };
-    removeAtOnce(deploy, [...state.service.values().filter(({ stack }) => stack === input.name)]);
+    removeAtOnce(
+      deploy,
+      [...state.service.values()].filter(({ stack }) => stack === input.name),
+    );
     deploy.changeSet.addChanges(historyChanges(deploymentsOf(state, input.name), []));
     removeNetworks(deploy, new Set());
     const volumes = [...state.volume.values()].filter((volume) => volume.stack === input.name);

@@ -1,8 +1,8 @@
 // Ends the computation of a deployment: removes what has left the file, and records the deployment. Pure.
 
 import { deepEqual } from "../../base/canonical.ts";
+import { servicesOfStack } from "../../facts/cluster/deployments.ts";
 import { currentRolloutOf, isInProgress } from "../../facts/services/rollouts.ts";
-import { servicesOfStack } from "../../facts/stacks/deployments.ts";
 import type { Service } from "../../model/records.ts";
 import type { StackSpec } from "../../model/services/service-spec.ts";
 import { removeNetworks } from "./deploy-networks.ts";

@@ -1,7 +1,7 @@
 // Adds the record of a deployment to a command that changes the versions or the services of a stack. Pure.
 
 import { optionalField } from "../../base/optional-field.ts";
-import { withCompletedVersions } from "../../facts/services/completed-versions.ts";
+import { deploymentsOf, servicesOfStack } from "../../facts/cluster/deployments.ts";
 import {
   currentHistoryOf,
   type DeploymentDetails,
@@ -10,7 +10,7 @@ import {
   withNewestEnded,
   withNext,
 } from "../../facts/stacks/deployment-history.ts";
-import { deploymentsOf, type History, servicesOfStack } from "../../facts/stacks/deployments.ts";
+import { withLastRecords } from "../../facts/stacks/returning-service.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import type { Change } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
@@ -61,15 +61,4 @@ export function deploymentChanges(
     ...optionalField("source", source),
   };
   return historyChanges(stored, withNext(after, stack, withNewestEnded(before, history), author, details));
-}
-
-/** Notes the records of the services that a change removes, so that they can return as they were. */
-export function withLastRecords(before: State, after: State, history: History): History {
-  return history.map((deployment) => ({
-    ...deployment,
-    services: deployment.services.map((entry) => {
-      const service = after.service.has(entry.id) ? undefined : before.service.get(entry.id);
-      return service === undefined ? entry : { ...entry, lastRecord: withCompletedVersions(before, service) };
-    }),
-  }));
 }

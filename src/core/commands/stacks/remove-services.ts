@@ -9,8 +9,8 @@ import { mayBeCalled, neededFrom } from "../../facts/stacks/leaving-services.ts"
 import { serviceUses } from "../../facts/stacks/service-uses.ts";
 import { versionViolations } from "../../grants/missing-grants.ts";
 import { StackScope } from "../../grants/stack-scope.ts";
+import type { RemovedService, VersionRef } from "../../model/deployment.ts";
 import type { Service } from "../../model/records.ts";
-import type { RemovedService, VersionRef } from "../../model/services/deployment.ts";
 import type { State } from "../../model/world.ts";
 import { standardEvent } from "../base/command.ts";
 import { recordRejections } from "../images/images.ts";
@@ -19,7 +19,11 @@ import { addStep, type DeployContext, stateSoFar } from "./deployment.ts";
 
 type Removal = Pick<DeployContext, "state" | "context" | "changeSet" | "steps" | "stack">;
 
-export function removeAtOnce(deploy: Removal, services: readonly Service[], reasonOf = (_: Service) => ""): void {
+export function removeAtOnce(
+  deploy: Removal,
+  services: readonly Service[],
+  reasonOf: (service: Service) => string = () => "",
+): void {
   deploy.changeSet.addChanges(recordRejections(deploy.state, services, deploy.context));
   for (const service of services.toSorted(byName)) {
     const description = `its tasks stop${reasonOf(service)}`;

@@ -3,11 +3,13 @@
 
 import { byName } from "../../base/compare.ts";
 import { DavitError } from "../../base/errors.ts";
+import { optionalField } from "../../base/optional-field.ts";
+import { deploymentToUndo, servicesOfStack } from "../../facts/cluster/deployments.ts";
 import { currentVersion, specOf } from "../../facts/services/current-version.ts";
 import { migrationWarnings } from "../../facts/stacks/completed-migrations.ts";
 import { currentHistoryOf } from "../../facts/stacks/deployment-history.ts";
-import { deploymentToUndo, servicesOfStack } from "../../facts/stacks/deployments.ts";
 import { neededFrom } from "../../facts/stacks/leaving-services.ts";
+import { reclaimAddress, returningService } from "../../facts/stacks/returning-service.ts";
 import {
   type GoalService,
   type RollbackGoal,
@@ -16,9 +18,10 @@ import {
 } from "../../facts/stacks/rollback-goal.ts";
 import { rollbackWarnings } from "../../facts/stacks/rollback-warnings.ts";
 import { dataOf } from "../../facts/volumes/task-data.ts";
+import type { Deployment } from "../../model/deployment.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { isRunSkipped } from "../../model/scale.ts";
-import type { Deployment } from "../../model/services/deployment.ts";
 import { shortReference } from "../../model/services/image.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
@@ -28,7 +31,7 @@ import { findIngressConflicts } from "../checks/check-ingress.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
 import { describeDigestChange } from "../images/image-digests.ts";
 import { assignPublishedPorts } from "../network/published-ports.ts";
-import { createAddressAllocator, reclaimAddress } from "../network/service-address.ts";
+import { createAddressAllocator, needsVirtualAddress } from "../network/service-address.ts";
 import { describeSpecChange, joinDifferences } from "../services/describe-change.ts";
 import {
   applyRollback,
@@ -44,7 +47,6 @@ import { checkRoutes, type DeployResult } from "./deploy-stack.ts";
 import { addStep, type DeployContext, nameTakenError, stateSoFar } from "./deployment.ts";
 import { deploymentChanges } from "./record-deployment.ts";
 import { removeLast } from "./remove-services.ts";
-import { returningService } from "./return-service.ts";
 
 export type RollbackResult = DeployResult & {
   readonly returnsTo?: Pick<Deployment, "number" | "createdAtMs">;
@@ -78,12 +80,12 @@ export function rollbackStack(stack: string, hasConsent = false): Command<Rollba
     };
     const changed = restoreServices(deploy, goal, deploymentToUndo(history));
     const added = services.filter(({ id }) => !goal.services.some((one) => one.id === id));
-    const withData = hasConsent ? [] : added.filter((service) => keepsOwnData(deploy, service, changed));
+    const dataOwners = hasConsent ? [] : added.filter((service) => hasOwnData(deploy, service, changed));
     const needsConsent = [
       ...goal.keptChanges,
-      ...withData.map(({ name }) => `remove ${name}, which has data (the data stays)`),
+      ...dataOwners.map(({ name }) => `remove ${name}, which has data (the data stays)`),
     ];
-    const unwanted = added.filter((service) => !withData.includes(service));
+    const unwanted = added.filter((service) => !dataOwners.includes(service));
     const removed = removeLast(deploy, unwanted, changed, new Set(goal.networks.map(({ name }) => name)));
     if (deploy.steps.length + needsConsent.length === 0)
       throw nothingToRollBackError(stack, "its last deployment is already rolled back");
@@ -192,21 +194,26 @@ function returnServices(
   const others = specsOutsideStack(state, stack);
   throwIfInvalid(`roll back ${stack}`, findIngressConflicts(specs, others, context.hasDnsHook === true));
   checkRoutes(state, { name: stack, services: specs });
-  const lastRecords = missing.flatMap(({ id, lastRecord }) => (lastRecord ? [[id, lastRecord] as const] : []));
-  const allSpecs = goal.services.map((wanted) => requireVersion(state, wanted).spec);
-  const withReturned = { ...state, service: new Map([...state.service, ...lastRecords]) };
-  const ports = assignPublishedPorts(withReturned, stack, allSpecs, context);
-  return missing.map((wanted) => {
+  const records = missing.map((wanted) => {
     const owner = others.find(({ name }) => name === wanted.name);
     if (owner !== undefined) throw nameTakenError("service", wanted.name, owner.stack);
     checkNothingRemoved(state, wanted, wanted.version);
-    const version = requireVersion(state, wanted);
-    const description = `it returns with version ${wanted.version}, ${shortReference(version.spec.template.container.image)}`;
-    const change = { nowMs: context.nowMs, reason: `rolled back by request: ${description}`, allocateAddress };
-    const record = returningService(state, version, wanted.lastRecord, change);
+    const change = { nowMs: context.nowMs, reason: `rolled back by request: version ${wanted.version} returns` };
+    return returningService(state, requireVersion(state, wanted), wanted.lastRecord, change);
+  });
+  const withReturned = stateAfter(
+    state,
+    records.map((record) => ({ op: "put", kind: "service", record })),
+  );
+  const allSpecs = goal.services.map((wanted) => requireVersion(state, wanted).spec);
+  const ports = assignPublishedPorts(withReturned, stack, allSpecs, context);
+  return records.map((record) => {
+    const spec = specOf(state, record);
+    const description = `it returns with version ${record.version}, ${shortReference(spec.template.container.image)}`;
     const service = changeSet.create("service", {
       ...record,
-      ...(ports.has(wanted.name) && { ports: ports.get(wanted.name) ?? [] }),
+      ...(needsVirtualAddress(spec) && { address: record.address ?? allocateAddress() }),
+      ...optionalField("ports", ports.get(record.name)),
     });
     changeSet.addChanges(reclaimAddress(state, service));
     changeSet.addEvent(standardEvent("service.created", service, description));
@@ -225,7 +232,7 @@ function requireVersion(state: State, { id, name, version }: GoalService): Servi
 }
 
 /** A service whose data, port or name a returning one needs cannot stay. */
-function keepsOwnData(deploy: DeployContext, service: Service, changed: readonly Service[]): boolean {
+function hasOwnData(deploy: DeployContext, service: Service, changed: readonly Service[]): boolean {
   const { state } = deploy;
   const after = stateSoFar(deploy);
   if (service.leaving !== undefined || changed.some((one) => neededFrom(state, after, service, one) !== undefined))

@@ -5,7 +5,7 @@ import { idSourceFrom } from "../../base/ids.ts";
 import { optionalField } from "../../base/optional-field.ts";
 import { type Secret, secretUses } from "../../model/access/secret.ts";
 import type { State } from "../../model/world.ts";
-import { versionsKeptForRollback } from "../stacks/deployments.ts";
+import { versionsKeptForRollback } from "../cluster/deployments.ts";
 
 /** A secret belongs to a stack only if no other stack's version uses it. Its times are those of its versions. */
 export function retainedSecretsOf(state: State): readonly Secret[] {

@@ -3,7 +3,7 @@
 
 import type { Service, Task } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
-import { deploymentOf } from "../stacks/same-deployment.ts";
+import { deploymentOf } from "../cluster/deployments.ts";
 import { hasFailed } from "./tasks.ts";
 
 /** Returns the newest task of the failed version that has failed, or else one that was stopped before it was ready. */

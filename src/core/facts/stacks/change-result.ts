@@ -1,9 +1,9 @@
 // Tells how far the change of one service has come, for the outcome of its deployment. It uses committed records only.
 // Pure.
 
+import type { VersionRef } from "../../model/deployment.ts";
 import type { Service } from "../../model/records.ts";
 import { isRunSkipped } from "../../model/scale.ts";
-import type { VersionRef } from "../../model/services/deployment.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";

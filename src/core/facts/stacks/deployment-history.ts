@@ -4,18 +4,24 @@
 import { deepEqual } from "../../base/canonical.ts";
 import { byName } from "../../base/compare.ts";
 import { optionalField } from "../../base/optional-field.ts";
-import type { Change, Service } from "../../model/records.ts";
 import {
   type DeployedService,
   type Deployment,
   DEPLOYMENT_HISTORY_LIMIT,
   type RemovedService,
-} from "../../model/services/deployment.ts";
+} from "../../model/deployment.ts";
+import type { Change, Service } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
+import {
+  deploymentsOf,
+  finalVersionOf,
+  type History,
+  neededDeployments,
+  servicesOfStack,
+} from "../cluster/deployments.ts";
 import { currentVersion } from "../services/current-version.ts";
 import { rollbackTarget, versionsOf } from "../services/versions.ts";
 import { changeResultOf } from "./change-result.ts";
-import { deploymentsOf, finalVersionOf, type History, neededDeployments, servicesOfStack } from "./deployments.ts";
 
 export type Author = Pick<Deployment, "createdAtMs" | "createdBy" | "person" | "source">;
 
@@ -82,7 +88,7 @@ export function withNext(
     ...all.map(({ id, name, version }) => [id, { id, name, version }] as const),
     ...before,
   ]);
-  const left = [...candidates.values().filter(({ id }) => !stayingIds.has(id))];
+  const left = [...candidates.values()].filter(({ id }) => !stayingIds.has(id));
   const next: Deployment = {
     ...headerOf(state, stack, (previous?.number ?? 0) + 1, author),
     ...(!isWhole && changed.length > 0 && changed.every(({ isRollback }) => isRollback) && { isRollback: true }),
@@ -108,7 +114,7 @@ export function withNewestEnded(state: State, history: History): History {
 export function withNewest(history: History, edit: (newest: Deployment) => Deployment): History {
   const newest = history.at(-1);
   const edited = newest && edit(newest);
-  return edited === undefined || edited === newest ? history : history.with(-1, edited);
+  return edited === undefined || edited === newest ? history : [...history.slice(0, -1), edited];
 }
 
 /** Returns the changes that store a history in place of `stored`, and drop its oldest records. */
@@ -141,7 +147,8 @@ function headerOf(
   number: number,
   author: Author,
 ): Omit<Deployment, "services" | "removed" | "outcome"> {
-  const networks = [...state.network.values().filter((network) => network.stack === stack && !network.external)]
+  const networks = [...state.network.values()]
+    .filter((network) => network.stack === stack && !network.external)
     .sort(byName)
     .map(({ id: _id, index: _index, createdAtMs: _created, ...spec }) => spec);
   return { id: `${stack}/${number}`, stack, number, ...author, networks };

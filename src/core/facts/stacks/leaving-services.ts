@@ -42,7 +42,7 @@ export function neededFrom(before: State, after: State, leaving: Service, succes
   return isTaken(exclusivePartsOf) ? "its place" : undefined;
 }
 
-export function portsOf({ template }: ServiceSpec, { ports = [] }: Service): readonly string[] {
+export function portsOf({ template }: ServiceSpec, { ports = [] }: Pick<Service, "ports">): readonly string[] {
   const onHosts = template.ports.flatMap(({ mode, published: { from, to }, protocol }) =>
     mode === "host" && from === to ? { published: from, protocol } : [],
   );

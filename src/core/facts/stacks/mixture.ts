@@ -2,8 +2,8 @@
 // Pure.
 
 import type { State } from "../../model/world.ts";
+import { deploymentsOf, deploymentToReturnTo, finalVersionOf, servicesOfStack } from "../cluster/deployments.ts";
 import { changeResultOf } from "./change-result.ts";
-import { deploymentsOf, deploymentToReturnTo, finalVersionOf, servicesOfStack } from "./deployments.ts";
 
 /** Returns a phrase for each kind of difference. The failing services themselves are left out. */
 export function describeMixture(state: State, stack: string, failing: readonly string[] = []): readonly string[] {

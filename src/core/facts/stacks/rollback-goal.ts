@@ -3,20 +3,20 @@
 // the last deployment is undone. Pure.
 
 import type { ServiceId } from "../../base/ids.ts";
+import type { DeployedService, Deployment } from "../../model/deployment.ts";
 import type { Service } from "../../model/records.ts";
-import type { DeployedService, Deployment } from "../../model/services/deployment.ts";
 import { type State, versionKey } from "../../model/world.ts";
-import { servicesAwaiting } from "../services/completion.ts";
-import { currentVersion } from "../services/current-version.ts";
-import { isGoodVersion, isPausedByFailure, isRejected, wasReplacedAfterFailure } from "../services/rollouts.ts";
-import { versionsOf } from "../services/versions.ts";
 import {
   deploymentToReturnTo,
   deploymentToUndo,
   finalVersionOf,
   type History,
   servicesOfStack,
-} from "./deployments.ts";
+} from "../cluster/deployments.ts";
+import { servicesAwaiting } from "../services/completion.ts";
+import { currentVersion } from "../services/current-version.ts";
+import { isGoodVersion, isPausedByFailure, isRejected, wasReplacedAfterFailure } from "../services/rollouts.ts";
+import { versionsOf } from "../services/versions.ts";
 
 export type GoalService = Pick<DeployedService, "id" | "name" | "version" | "lastRecord"> & {
   /** The version that the deployment had, if that has failed and is skipped. */

@@ -2,28 +2,13 @@
 
 import { routeKey } from "../../model/network/ingress.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
-import type { Deployment } from "../../model/services/deployment.ts";
 import { type State, versionKey } from "../../model/world.ts";
+import { deploymentOf, deploymentsOf } from "../cluster/deployments.ts";
 import { upToDateTasks } from "../services/completion.ts";
 import { specOf } from "../services/current-version.ts";
 import { currentRolloutOf } from "../services/rollouts.ts";
 import { failedAttempts } from "../services/tasks.ts";
-import { deploymentsOf } from "./deployments.ts";
 import { usedServiceNames } from "./service-uses.ts";
-
-/** Returns the newest deployment that has asked for this version of the service. */
-export function deploymentOf(state: State, { id, stack }: Service, version: number): Deployment | undefined {
-  return deploymentsOf(state, stack).findLast(({ services }) =>
-    services.some((one) => one.id === id && one.version === version && one.isChanged),
-  );
-}
-
-/** Whether `other` was changed together with the service, and has gone back since. */
-export function hasGoneBackAlone(state: State, other: Service, service: Service): boolean {
-  if (!other.isRollback || service.isRollback) return false;
-  const entry = deploymentOf(state, service, service.version)?.services.find(({ id }) => id === other.id);
-  return entry?.isChanged === true && entry.version !== other.version;
-}
 
 /** Whether the service may call one that the same deployment is still starting, and that has not failed itself. */
 export function callsChangingService(state: State, service: Service): boolean {

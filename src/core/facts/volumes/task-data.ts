@@ -14,8 +14,6 @@ import { type LocalData, tyingDataOf } from "./local-data.ts";
 import { mountedVolumeName } from "./per-replica-volumes.ts";
 import { isConfiguration } from "./sent-files.ts";
 
-export { localDataOf } from "./local-data.ts";
-
 /** For an image's VOLUME, `source` is the name of its Docker volume. */
 export type PlacedData = LocalData & {
   readonly service: string;

@@ -3,7 +3,7 @@
 
 import { deepEqual } from "../../base/canonical.ts";
 import { failedAttempts } from "../../facts/services/tasks.ts";
-import { localDataOf } from "../../facts/volumes/task-data.ts";
+import { localDataOf } from "../../facts/volumes/local-data.ts";
 import type { ServiceVersion } from "../../model/records.ts";
 import type { PauseCause, Rollout } from "../../model/services/rollout.ts";
 import type { ClusterView } from "../view/cluster-view.ts";

@@ -2,14 +2,14 @@
 // the rest has succeeded, and brings back a service whose successor has failed. Pure.
 
 import type { ServiceId } from "../../base/ids.ts";
-import { eventOf, standardEvent } from "../../commands/base/command.ts";
-import { recordRejections } from "../../commands/images/images.ts";
-import { withLastRecords } from "../../commands/stacks/record-deployment.ts";
+import { deploymentsByStack, type History } from "../../facts/cluster/deployments.ts";
 import { specOf } from "../../facts/services/current-version.ts";
+import { imagesAfterRemoval } from "../../facts/services/rolled-back-images.ts";
 import { changeResultOf } from "../../facts/stacks/change-result.ts";
 import { currentHistoryOf, historyChanges, withNewest } from "../../facts/stacks/deployment-history.ts";
-import { deploymentsByStack, type History } from "../../facts/stacks/deployments.ts";
+import { withLastRecords } from "../../facts/stacks/returning-service.ts";
 import { stateAfter } from "../../model/draft-state.ts";
+import { eventOf, standardEvent } from "../../model/events.ts";
 import type { Change, EventDraft, Service } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
@@ -81,7 +81,7 @@ function planRemovals(
 /** Returns an awaited service with a task that no node can take now, but could without these services. */
 function findServiceWithoutRoom(view: ClusterView, state: State, leaving: readonly Service[]): Service | undefined {
   const awaitedIds = new Set(leaving.flatMap((service) => service.leaving?.awaits.map(({ id }) => id) ?? []));
-  const tasks = [...state.task.values().filter(({ desired }) => desired === "running")];
+  const tasks = [...state.task.values()].filter(({ desired }) => desired === "running");
   const obstacles = tasks.filter(({ serviceId }) => leaving.some(({ id }) => id === serviceId));
   return tasks
     .filter((task) => awaitedIds.has(task.serviceId) && task.nodeId === undefined && task.waitsFor === undefined)
@@ -93,14 +93,14 @@ function findServiceWithoutRoom(view: ClusterView, state: State, leaving: readon
 }
 
 function removal(state: State, services: readonly Service[], reason: string): Omit<StackChange, "history"> {
-  const remaining = [...state.service.values().filter((service) => !services.includes(service))];
+  const remaining = [...state.service.values()].filter((service) => !services.includes(service));
   const isUsed = (name: string): boolean =>
     remaining.some((service) => specOf(state, service).template.networks.some(({ network }) => network === name));
   const names = services.flatMap(({ leaving }) => leaving?.networks ?? []).filter((name) => !isUsed(name));
-  const networks = [...state.network.values().filter(({ name }) => names.includes(name))];
+  const networks = [...state.network.values()].filter(({ name }) => names.includes(name));
   return {
     changes: [
-      ...recordRejections(state, services, {}),
+      ...imagesAfterRemoval(state, services).map((record): Change => ({ op: "put", kind: "image", record })),
       ...services.flatMap(removalChanges),
       ...networks.map(({ id }): Change => ({ op: "delete", kind: "network", id })),
     ],

@@ -1,20 +1,19 @@
 // Brings back a service that had to stop for its successor, as after a change of its name, when that successor has
 // failed. The rules are those of an automatic rollback: the new code must not have changed the data. Pure.
 
-import { standardEvent } from "../../commands/base/command.ts";
-import { createAddressAllocator, reclaimAddress } from "../../commands/network/service-address.ts";
-import { returningService } from "../../commands/stacks/return-service.ts";
 import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
+import { deploymentToReturnTo, type History } from "../../facts/cluster/deployments.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { withNewest } from "../../facts/stacks/deployment-history.ts";
-import { deploymentToReturnTo, type History } from "../../facts/stacks/deployments.ts";
 import { portsOf } from "../../facts/stacks/leaving-services.ts";
 import { removedNeedOf } from "../../facts/stacks/removed-needs.ts";
+import { reclaimAddress, returningService } from "../../facts/stacks/returning-service.ts";
 import { versionViolations } from "../../grants/missing-grants.ts";
 import { StackScope } from "../../grants/stack-scope.ts";
+import type { LastRecord, RemovedService } from "../../model/deployment.ts";
+import { standardEvent } from "../../model/events.ts";
 import { routeKey } from "../../model/network/ingress.ts";
 import type { Change, EventDraft, Service, ServiceVersion } from "../../model/records.ts";
-import type { RemovedService } from "../../model/services/deployment.ts";
 import { chosenFailureActionOf } from "../../model/services/update-policy.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
@@ -72,9 +71,9 @@ function returnOf(view: ClusterView, state: State, history: History, removed: Re
   )
     return undefined;
   const reason = `${entries.map(({ name }) => name).join(", ")} failed`;
-  const change = { nowMs: view.nowMs, reason, allocateAddress: createAddressAllocator(state) };
+  const change = { nowMs: view.nowMs, reason };
   const leaving = { awaits: entries.map(({ id, version: number }) => ({ id, version: number })), networks: [] };
-  const record = { ...returningService(state, version, last, change), leaving, index: 1 };
+  const record = { ...returningService(state, version, last, change), leaving };
   return {
     history: withNewest(history, (newest) => ({
       ...newest,
@@ -112,9 +111,10 @@ function undoableFailureOf(
   if (rollout === undefined || rollout.fromVersion !== undefined || (action ?? "rollback") !== "rollback")
     return undefined;
   if (rollout.failedTaskIds.length === 0 || rollout.completedAtMs !== undefined) return undefined;
-  const snapshot = view.snapshotOf(service, [
-    ...state.task.values().filter(({ serviceId }) => serviceId === service.id),
-  ]);
+  const snapshot = view.snapshotOf(
+    service,
+    [...state.task.values()].filter(({ serviceId }) => serviceId === service.id),
+  );
   const failed = snapshot.tasks.findLast(({ hasFailed, isHealthy, isActive }) => hasFailed && isActive && !isHealthy);
   if (failed === undefined || (action === undefined && mayHaveNewerData(view, snapshot, earlier))) return undefined;
   const output = failed.status?.lastOutput?.trim() ?? "";
@@ -122,7 +122,7 @@ function undoableFailureOf(
 }
 
 /** Others may have taken its name, its ports or its routes, or its stack may have lost a grant. */
-function mayReturn(state: State, last: Service, version: ServiceVersion, undone: readonly Service[]): boolean {
+function mayReturn(state: State, last: LastRecord, version: ServiceVersion, undone: readonly Service[]): boolean {
   const { stack = "", name, ingress = [] } = version.spec;
   const [ports, routes] = [portsOf(version.spec, last), ingress.map(routeKey)];
   const isObstacle = (service: Service): boolean => {

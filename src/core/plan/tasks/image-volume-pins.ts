@@ -1,8 +1,8 @@
 // Notes which Docker volumes each replica has for its image's VOLUME paths, so that they outlast the task. Pure.
 
 import { deepEqual } from "../../base/canonical.ts";
+import { returnableServices } from "../../facts/cluster/deployments.ts";
 import { clusterOf } from "../../facts/nodes/nodes.ts";
-import { returnableServices } from "../../facts/stacks/deployments.ts";
 import { findImageVolumePin, imageVolumePinsOf } from "../../facts/volumes/image-volumes.ts";
 import type { Change } from "../../model/records.ts";
 import { MAX_IMAGE_VOLUMES } from "../../model/services/mounts.ts";

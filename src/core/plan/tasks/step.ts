@@ -197,10 +197,7 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
     case "removeTask":
       return removeTask(step.taskId, step.isImmediate, state);
     case "rollout":
-      return [
-        { op: "put", kind: "rollout", record: step.rollout },
-        ...versionOutcomeChanges(step.rollout, step.atMs, state),
-      ];
+      return saveRollout(step, state);
     case "progress":
       return [{ op: "put", kind: "rollout", record: step.rollout }];
     case "setWeight":
@@ -232,6 +229,10 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
     default:
       return assertNever(step);
   }
+}
+
+function saveRollout({ rollout, atMs }: Extract<Step, { kind: "rollout" }>, state: State): readonly Change[] {
+  return [{ op: "put", kind: "rollout", record: rollout }, ...versionOutcomeChanges(rollout, atMs, state)];
 }
 
 function removeServiceRecords(step: Extract<Step, { kind: "removeServiceRecords" }>): readonly Change[] {

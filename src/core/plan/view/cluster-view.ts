@@ -5,6 +5,7 @@
 import type { IdSource, NodeId, ServiceId, TaskId } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { isHiddenFrom } from "../../facts/access/confined-stacks.ts";
+import { versionsKeptForRollback } from "../../facts/cluster/deployments.ts";
 import { nodesForTemplates } from "../../facts/nodes/node-constraints.ts";
 import {
   engineDownCondition,
@@ -30,7 +31,6 @@ import {
   isHealthy,
 } from "../../facts/services/tasks.ts";
 import { migrationWarnings } from "../../facts/stacks/completed-migrations.ts";
-import { versionsKeptForRollback } from "../../facts/stacks/deployments.ts";
 import { type RemovedNeed, removedNeedOf } from "../../facts/stacks/removed-needs.ts";
 import { callsChangingService } from "../../facts/stacks/same-deployment.ts";
 import { type ServiceUse, serviceUses } from "../../facts/stacks/service-uses.ts";

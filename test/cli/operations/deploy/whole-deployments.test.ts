@@ -38,14 +38,12 @@ async function shop(first: Services) {
   const imageOf = ({ serviceId, specVersion }: { serviceId: string; specVersion: number }) =>
     state.serviceVersion.get(`${serviceId}/${specVersion}`)?.spec.template.container.image;
   const running = () =>
-    [
-      ...state.task
-        .values()
-        .filter(({ id }) => state.taskStatus.get(id)?.state === "running")
-        .map(imageOf),
-    ].sort();
+    [...state.task.values()]
+      .filter(({ id }) => state.taskStatus.get(id)?.state === "running")
+      .map((task) => imageOf(task) ?? "")
+      .sort();
   const routed = () => {
-    const leaving = [...state.service.values().filter((one) => one.leaving)];
+    const leaving = [...state.service.values()].filter((one) => one.leaving);
     return [...state.service.values()].flatMap(
       ({ id, name }) => buildIngressSection(state, id, model.tasks(id), leaving)?.routes.map(() => name) ?? [],
     );

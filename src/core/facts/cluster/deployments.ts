@@ -1,15 +1,15 @@
 // Reads the stored deployments of stacks: which one a rollback undoes, to which one it returns, and which versions must
 // be kept for that. Pure.
 
+import type { DeployedService, Deployment } from "../../model/deployment.ts";
 import type { Service } from "../../model/records.ts";
-import type { DeployedService, Deployment } from "../../model/services/deployment.ts";
 import { type State, versionKey } from "../../model/world.ts";
 
 /** The deployments of one stack, oldest first. */
 export type History = readonly Deployment[];
 
 export function deploymentsOf(state: Pick<State, "deployment">, stack: string | undefined): History {
-  return [...state.deployment.values().filter((one) => one.stack === stack)].sort(byNumber);
+  return [...state.deployment.values()].filter((one) => one.stack === stack).sort(byNumber);
 }
 
 export function deploymentsByStack(state: Pick<State, "deployment">): ReadonlyMap<string, History> {
@@ -22,7 +22,7 @@ function byNumber(a: Deployment, b: Deployment): number {
 
 /** The temporary jobs of `davit run` are part of no deployment. */
 export function servicesOfStack(state: State, stack: string | undefined): readonly Service[] {
-  return [...state.service.values().filter((one) => one.stack === stack && one.oneOffSourceId === undefined)];
+  return [...state.service.values()].filter((one) => one.stack === stack && one.oneOffSourceId === undefined);
 }
 
 /** Returns the version that the deployment has left the service with. */
@@ -56,11 +56,23 @@ export function versionsKeptForRollback(state: Pick<State, "deployment">): Reado
   return new Set(deployments.flatMap(({ services }) => services.map((one) => versionKey(one.id, finalVersionOf(one)))));
 }
 
-/** Returns the last records of the removed services that a rollback may bring back. */
-export function returnableServices(state: Pick<State, "deployment" | "service">): readonly Service[] {
+/** Returns the removed services that a rollback may bring back. */
+export function returnableServices(state: Pick<State, "deployment" | "service">): readonly DeployedService[] {
   return [...deploymentsByStack(state).values()]
     .flatMap(neededDeployments)
-    .flatMap(({ services }) =>
-      services.flatMap(({ id, lastRecord }) => (state.service.has(id) ? [] : (lastRecord ?? []))),
-    );
+    .flatMap(({ services }) => services.filter(({ id }) => !state.service.has(id)));
+}
+
+/** Returns the newest deployment that has asked for this version of the service. */
+export function deploymentOf(state: State, { id, stack }: Service, version: number): Deployment | undefined {
+  return deploymentsOf(state, stack).findLast(({ services }) =>
+    services.some((one) => one.id === id && one.version === version && one.isChanged),
+  );
+}
+
+/** Whether `other` was changed together with the service, and has gone back since. */
+export function hasGoneBackAlone(state: State, other: Service, service: Service): boolean {
+  if (!other.isRollback || service.isRollback) return false;
+  const entry = deploymentOf(state, service, service.version)?.services.find(({ id }) => id === other.id);
+  return entry?.isChanged === true && entry.version !== other.version;
 }

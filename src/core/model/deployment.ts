@@ -2,9 +2,9 @@
 // ended. Every change of a version makes one. Commands write them, and the control loop writes the outcome. Pure.
 
 import type { VersionSource } from "#contract/services/service-spec.ts";
-import type { ServiceId, WallMs } from "../../base/ids.ts";
-import type { Service } from "../records.ts";
-import type { NetworkSpec } from "./service-spec.ts";
+import type { ServiceId, WallMs } from "../base/ids.ts";
+import type { PublishedPort } from "./network/published-port.ts";
+import type { NetworkSpec, ServiceMode } from "./services/service-spec.ts";
 
 /** The deployments to which a rollback may return stay beyond this number. */
 export const DEPLOYMENT_HISTORY_LIMIT = 10;
@@ -48,8 +48,20 @@ export type DeployedService = VersionRef & {
   readonly returnedTo?: number;
   /** Why davit has removed this new service again, and brought back the one whose place it took. */
   readonly undoneBecause?: string;
-  /** Once the service is removed: its last record, with which it can return. */
-  readonly lastRecord?: Service;
+  /** Set once the service is removed. */
+  readonly lastRecord?: LastRecord;
+};
+
+/** The fields of a removed service with which it returns. */
+export type LastRecord = {
+  readonly mode: ServiceMode;
+  readonly forceUpdateCount: number;
+  readonly address?: string;
+  readonly ports?: readonly PublishedPort[];
+  readonly stopped?: true;
+  readonly maintenance?: true;
+  readonly job?: { readonly suspended: boolean };
+  readonly completedVersions?: readonly number[];
 };
 
 export type RemovedService = VersionRef & {
