@@ -26,7 +26,7 @@ test.each<readonly [string, readonly Release[], readonly string[]]>([
   ["a further change of the migration", [FAILING, { migrate: 3, app: 2 }], STACK],
   ["a further change of the application", [FAILING, { migrate: 2, app: 3 }], STACK],
   ["a change of the migration alone", [{ migrate: 2, app: 1 }], each("migrate")],
-  ["a later change of another service", [FAILING, { ...FAILING, docs: 2 }], each("proxy", "app", "migrate")],
+  ["a later change of another service", [FAILING, { ...FAILING, docs: 2 }], STACK],
 ])("the remedy for a paused migration leaves no update waiting after %s", async (_, releases, expected) => {
   const serving = await serveServices();
   const { model } = serving.backend;
