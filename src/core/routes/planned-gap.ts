@@ -24,19 +24,20 @@ export function plannedGapOf(state: State, service: Service, tasks: readonly Tas
   );
   const isPlanned =
     stopping.length > 0 ||
-    ((expected.length > 0 || wanted.length === 0) && isChanging(state, service, tasks)) ||
+    ((expected.length > 0 || wanted.length === 0) && isChanging(state, service)) ||
     expected.some((task) => isStartingAfterGap(state, task, tasks));
   return isPlanned ? { stoppingTaskIds: stopping.map(({ id }) => id).sort() } : undefined;
 }
 
 /** This includes the time between the failure of a new version and the start of the old one. */
-function isChanging(state: State, service: Service, tasks: readonly Task[]): boolean {
+function isChanging(state: State, service: Service): boolean {
   const rollout = state.rollout.get(service.id);
   const isFirst = rollout === undefined || (rollout.fromVersion === undefined && rollout.toVersion === service.version);
   if (isFirst)
     return (
       ["updating", "rolling_back"].includes(rollout?.state ?? "updating") &&
-      !tasks.some(({ id }) => hasFailed(state.taskStatus.get(id))) &&
+      // The planner notes a failure in the commit in which it brings the predecessor back.
+      (rollout?.failedTaskIds.length ?? 0) === 0 &&
       (service.isRollback || takesOverRoutes(state, service))
     );
   if (rollout.toVersion !== service.version) return true;

@@ -82,11 +82,10 @@ test("a drain names all obstacles before the first move, and an image that the t
   expect(await project.tasks("local")).toMatchObject([{ id: task?.id, healthy: true }]);
 });
 
-test("a first deployment fails if Redis listens and then cannot write to its folder", async () => {
+test("a first deployment fails if Redis listens and then cannot create its files", async () => {
   const kv = {
     image: imageOf("redis"),
     command: "redis-server --appendonly yes",
-    user: "999",
     ports: ["8061:6379"],
     volumes: ["./store:/data"],
   };

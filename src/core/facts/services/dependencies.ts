@@ -79,7 +79,8 @@ export function unmetDependency(
     if (!mustComplete && !(required && isFirstStart) && runsOnlyOnOfflineEdgeNodes(world, blocker)) continue;
     const reason = checkDependency(world, blocker, { ...dependency, required });
     if (reason !== undefined) return { blocker, reason: `waiting for its dependency ${blocker.name}: ${reason}` };
-    const isUpdate = required && !version.stable && service.previousVersion !== undefined;
+    const isUpdate =
+      dependency.required && (service.isRollback || !version.stable) && service.previousVersion !== undefined;
     const unproven =
       isUpdate && dependency.condition === "service_started" ? unprovenChangeOf(world, blocker) : undefined;
     if (unproven !== undefined && (unproven.untilMs ?? Infinity) > nowMs) return unproven;

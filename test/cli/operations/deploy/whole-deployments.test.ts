@@ -299,6 +299,19 @@ describe("davit rollback", () => {
     expect(taskOf("cache").imageVolumes).toEqual(volumes);
   });
 
+  test("starts a service's old version only when the dependency that returns is healthy", async () => {
+    const { deploy, harness, model, running, state, taskOf } = await shop({
+      web: { image: "web:1", depends_on: ["api"], ...ROUTE },
+      api: { image: "api:1" },
+    });
+    await deploy({ web: { image: "web:2", ...ROUTE } });
+    await harness().run("rollback", "-d");
+    model.run(30_000, () => {
+      if (state.taskStatus.get(taskOf("api").id)?.healthy !== true) expect(running()).not.toContain("web:1");
+    });
+    expect(running()).toEqual(["api:1", "web:1"]);
+  });
+
   test("refuses to bring back a service whose secret or port is gone", async () => {
     const api = { image: "api:1", secrets: ["key"], ports: ["81:80"] };
     const { deploy, davit, rollBack, write } = await shop({ web: { image: "web:1" } });
