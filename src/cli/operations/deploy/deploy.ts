@@ -81,7 +81,8 @@ export async function deployStack(
   if (flags.dryRun) return servicesBefore;
   // Also wait for the removal of services that are no longer in the file.
   const servicesAfter = await servicesAfterChange(context, stack.name, "the deployment");
-  const withExpectedVersions = servicesAfter.map((service): AwaitedService => {
+  const inFile = servicesAfter.filter(({ name }) => stack.services.some((spec) => spec.name === name));
+  const withExpectedVersions = inFile.map((service): AwaitedService => {
     // If the deployment did not change a service, the wait also accepts a rollback to the version that the service had
     // before the deployment. Use the plan to decide whether a service was unchanged. The service's current version
     // cannot show that, because a failed update may already have been rolled back.

@@ -4,36 +4,48 @@ import { routeKey } from "../../model/network/ingress.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { deploymentOf, deploymentsOf } from "../cluster/deployments.ts";
-import { upToDateTasks } from "../services/completion.ts";
-import { specOf } from "../services/current-version.ts";
+import { currentVersion, specOf } from "../services/current-version.ts";
 import { currentRolloutOf } from "../services/rollouts.ts";
-import { failedAttempts } from "../services/tasks.ts";
+import { failedAttempts, isTaskUpToDate } from "../services/tasks.ts";
 import { usedServiceNames } from "./service-uses.ts";
 
-/** Whether the service may call one that the same deployment is still starting, and that has not failed itself. */
-export function callsChangingService(state: State, service: Service): boolean {
-  const usedNames = usedServiceNames(specOf(state, service));
-  return (deploymentOf(state, service, service.version)?.services ?? []).some(({ id, version, isChanged }) => {
-    const other = isChanged && id !== service.id ? state.service.get(id) : undefined;
-    const rollout = other?.version === version ? currentRolloutOf(state, other) : undefined;
-    if (other === undefined || rollout === undefined || rollout.isBlocked) return false;
-    if (rollout.state !== "updating" && rollout.state !== "rolling_back") return false;
-    const placed = upToDateTasks(state, other).filter(
-      ({ desired, nodeId }) => desired === "running" && nodeId !== undefined,
-    );
-    const statuses = placed.map((task) => state.taskStatus.get(task.id));
-    if (placed.length === 0 || statuses.some((status) => status?.healthy === true || failedAttempts(status) > 0))
-      return false;
-    return usedNames.includes(other.name) || isInternalServer(state, other);
+/** `isInternal`: it listens, and has neither a route nor a published port. Its callers may have its name in a file. */
+export type StartingService = { readonly service: Service; readonly isInternal: boolean };
+
+/** Returns the services whose change has placed tasks, of which none is healthy yet and none has failed. */
+export function startingServices(state: State): readonly StartingService[] {
+  const changing = [...state.service.values()].filter((service) => {
+    const rollout = currentRolloutOf(state, service);
+    return rollout?.isBlocked !== true && (rollout?.state === "updating" || rollout?.state === "rolling_back");
+  });
+  if (changing.length === 0) return [];
+  const tasksByService = Map.groupBy(state.task.values(), ({ serviceId }) => serviceId);
+  return changing.flatMap((service) => {
+    const [tasks = [], version] = [tasksByService.get(service.id), currentVersion(state, service)];
+    const statuses = tasks
+      .filter(
+        (task) =>
+          task.desired === "running" && task.nodeId !== undefined && isTaskUpToDate(state, service, version, task),
+      )
+      .map(({ id }) => state.taskStatus.get(id));
+    if (statuses.length === 0 || statuses.some((status) => status?.healthy === true || failedAttempts(status) > 0))
+      return [];
+    const { ingress = [], template } = version.spec;
+    const hasListened = tasks.some(({ id }) => state.taskStatus.get(id)?.isListening);
+    return { service, isInternal: hasListened && ingress.length + template.ports.length === 0 };
   });
 }
 
-/** Its callers may have its name in a file, where davit does not see it. */
-function isInternalServer(state: State, service: Service): boolean {
-  const { ingress = [], template } = specOf(state, service);
-  return (
-    ingress.length + template.ports.length === 0 &&
-    state.task.values().some(({ id, serviceId }) => serviceId === service.id && state.taskStatus.get(id)?.isListening)
+/** Whether the service may call one of the starting services, which the same deployment has changed. */
+export function callsChangingService(state: State, service: Service, starting: readonly StartingService[]): boolean {
+  const others = starting.filter((other) => other.service.stack === service.stack && other.service.id !== service.id);
+  if (others.length === 0) return false;
+  const usedNames = usedServiceNames(specOf(state, service));
+  const called = others.flatMap((other) =>
+    other.isInternal || usedNames.includes(other.service.name) ? other.service : [],
+  );
+  return (deploymentOf(state, service, service.version)?.services ?? []).some(
+    ({ id, version, isChanged }) => isChanged && called.some((other) => other.id === id && other.version === version),
   );
 }
 

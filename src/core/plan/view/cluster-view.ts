@@ -32,7 +32,7 @@ import {
 } from "../../facts/services/tasks.ts";
 import { migrationWarnings } from "../../facts/stacks/completed-migrations.ts";
 import { type RemovedNeed, removedNeedOf } from "../../facts/stacks/removed-needs.ts";
-import { callsChangingService } from "../../facts/stacks/same-deployment.ts";
+import { callsChangingService, type StartingService, startingServices } from "../../facts/stacks/same-deployment.ts";
 import { type ServiceUse, serviceUses } from "../../facts/stacks/service-uses.ts";
 import { folderPinsOf } from "../../facts/volumes/host-folders.ts";
 import { imageVolumePinsOf, pinToInherit } from "../../facts/volumes/image-volumes.ts";
@@ -118,6 +118,7 @@ export class ClusterView {
   readonly #stopping = new Map<TaskId, Task>();
   readonly #unmetDependencies = new Map<ServiceId, string | undefined>();
   #keptVersions: ReadonlySet<string> | undefined;
+  #startingServices: readonly StartingService[] | undefined;
   #usage: ClusterUsage | undefined;
   #freeMemory: FreeMemory | undefined;
   #lockedVolumes: readonly LockedVolume[] | undefined;
@@ -444,7 +445,8 @@ export class ClusterView {
 
   callsChangingService(service: Service): boolean {
     this.#hasReadClusterState = true;
-    return callsChangingService(this.#world.state, service);
+    const { state } = this.#world;
+    return callsChangingService(state, service, (this.#startingServices ??= startingServices(state)));
   }
 
   isAwaitedByLeaving({ id }: Service): boolean {

@@ -325,6 +325,20 @@ describe("davit rollback", () => {
     expect((await rollBack()).said).toContain("uses the secret shop_key, which has been removed");
   });
 
+  test("of a confined token brings back no service that lacks a grant", async () => {
+    const { deploy, client, url, running } = await shop({
+      web: { image: "web:1" },
+      api: { image: "api:1", privileged: true },
+    });
+    await deploy({ web: { image: "web:1" } });
+    const { token } = await client("POST /v1/tokens", {
+      body: { name: "ci", role: "deployer", stack: "shop", confined: true },
+    });
+    const rollback = createClient({ kind: "url", url, token })("POST /v1/stacks/{name}/rollback", { name: "shop" });
+    await expect(rollback).rejects.toMatchObject({ code: "forbidden" });
+    expect(running()).toEqual(["web:1"]);
+  });
+
   test("removes an added service with data only with consent", async () => {
     const { deploy, rollBack, running } = await shop({ web: { image: "web:1" } });
     await deploy({ web: { image: "web:2" }, db: { image: "db:1", ...DATA }, worker: { image: "worker:1" } });
