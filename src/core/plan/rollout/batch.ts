@@ -77,8 +77,8 @@ class BatchBudget {
 
 /**
  * Handles new tasks that wait because no node had room while the old task was running. Nothing happens unless the new
- * task would fit without the old one. The new task is then prepared if possible; otherwise the old task is stopped.
- * Returns true if any step was added.
+ * task would fit without the old one. It starts first if both fit by now, as after more nodes have connected. Otherwise
+ * it is prepared if possible, or else the old task is stopped. Returns true if any step was added.
  */
 export function makeRoomForNewTasks(
   builder: PlanBuilder,
@@ -101,7 +101,9 @@ export function makeRoomForNewTasks(
       replacedTask: oldTask,
     });
     if (allocation === undefined) continue;
-    if (mayBePrepared(view, replacement.template, allocation, oldTask))
+    if (orderOf(view, snapshot, slot, oldTask).kind === "start-first")
+      builder.placeWaitingTask(snapshot, replacement, new Set());
+    else if (mayBePrepared(view, replacement.template, allocation, oldTask))
       builder.prepareWaitingTask(snapshot, replacement, allocation, oldTask.record);
     else if (!hasHealthyTask({ active }) || remainingStops-- > 0)
       builder.stopForReplacement(snapshot, oldTask, `updated to version ${specVersion}`, "update");

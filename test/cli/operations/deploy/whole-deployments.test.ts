@@ -389,6 +389,19 @@ describe("davit rollback", () => {
   });
 });
 
+test("an update that begins while nodes are connecting to a new coordinator still starts its new task first", async () => {
+  const { send, model, running } = await shop({ web: { image: "web:1", ...ROUTE } });
+  const late = model.node("n2");
+  model.presence.set(late, "silent");
+  model.connecting.add(late);
+  await send({ web: { image: "hanging", ...ROUTE } });
+  model.run(3_000);
+  model.connecting.clear();
+  model.lose(late);
+  model.run(20_000);
+  expect(running()).toEqual(["hanging", "web:1"]);
+});
+
 describe("the history of a stack", () => {
   test("lists each deployment with its outcome, marks the target of a rollback, and omits scaling", async () => {
     const { deploy, davit } = await shop({ web: { image: "web:1" }, worker: { image: "worker:1" } });
