@@ -1,9 +1,10 @@
 // Finds the stacks that a failed deployment has left between two versions of the application. Pure.
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
-import { deploymentsByStack, servicesOfStack } from "../facts/cluster/deployments.ts";
+import { deploymentsByStack, deploymentToReturnTo, servicesOfStack } from "../facts/cluster/deployments.ts";
 import { changeResultOf } from "../facts/stacks/change-result.ts";
-import { describeMixture } from "../facts/stacks/mixture.ts";
+import { describeMixture, openDeploymentOf } from "../facts/stacks/mixture.ts";
+import { rollbackGoalOf } from "../facts/stacks/rollback-goal.ts";
 import type { Service } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { createProblem, subjectOf } from "./problem.ts";
@@ -14,7 +15,7 @@ export function deploymentProblems(state: State, nowMs: number): readonly Cluste
     leaving?.awaits.some((one) => changeResultOf(state, one) === "failed") === true;
   const stuckByStack = Map.groupBy(state.service.values().filter(isStuck), ({ stack }) => stack);
   return [...deploymentsByStack(state)].flatMap(([stack, history]) => {
-    const { outcome, number, createdAtMs = 0, failedServices = [], isRollback } = history.at(-1) ?? {};
+    const { outcome, number = 0, createdAtMs = 0, failedServices = [] } = openDeploymentOf(state, history) ?? {};
     const [stuck] = stuckByStack.get(stack) ?? [];
     // A user may want to keep the mixture, but should not forget a service that is in no file.
     const isRecent = outcome === "failed" && nowMs - createdAtMs < ROLLBACK_WARNING_MS;
@@ -24,7 +25,8 @@ export function deploymentProblems(state: State, nowMs: number): readonly Cluste
         ? undefined
         : (servicesOfStack(state, stack).find(({ name }) => failedServices.includes(name)) ?? stuck);
     if (service === undefined) return [];
-    const canRollBack = outcome === "failed" && isRollback !== true;
+    const canRollBack = (deploymentToReturnTo(history)?.number ?? Infinity) < number;
+    const needsConsent = canRollBack && (rollbackGoalOf(state, history, false)?.keptChanges.length ?? 0) > 0;
     return createProblem(subjectOf("service", service), {
       kind: "deployment_failed",
       severity: "warning",
@@ -33,7 +35,7 @@ export function deploymentProblems(state: State, nowMs: number): readonly Cluste
         : "waits for a deployment that has failed",
       reason: mixture.join("; "),
       remedy: canRollBack
-        ? `Deploy a corrected file, or return to the last good deployment: davit stack rollback ${stack}.`
+        ? `Deploy a corrected file, or return to the last good deployment: davit stack rollback ${stack}${needsConsent ? " --yes" : ""}.`
         : "Deploy the whole Compose file, with the services that the stack should have.",
     });
   });

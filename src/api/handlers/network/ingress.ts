@@ -12,8 +12,9 @@ import { setTrustedProxies } from "#core/commands/cluster/cluster-settings.ts";
 import * as commands from "#core/commands/network/certificates.ts";
 import { setMaintenance } from "#core/commands/services/maintenance.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { withheldRoutesOf } from "#core/facts/stacks/leaving-services.ts";
 import type { Certificate } from "#core/model/network/certificate.ts";
-import { certificateName, optionsOf, type TrustedProxies } from "#core/model/network/ingress.ts";
+import { certificateName, optionsOf, type TrustedProxies, routeKey } from "#core/model/network/ingress.ts";
 import type { World } from "#core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
@@ -95,9 +96,11 @@ function certificateWriteHandlers(deps: ApiDependencies, toView: (record: Certif
 function ingressRouteViews(world: World, nowMs: number): readonly IngressRouteView[] {
   const { state } = world;
   const tasks = tasksByService(world);
+  const leaving = [...state.service.values()].filter((service) => service.leaving !== undefined);
   const views = [...state.service.values()].flatMap((service) => {
     const summary = summarizeService(world, service, tasks.get(service.id) ?? []);
-    const { ingress = [] } = summary.version.spec;
+    const withheld = withheldRoutesOf(state, service, leaving);
+    const ingress = (summary.version.spec.ingress ?? []).filter((route) => !withheld.has(routeKey(route)));
     if (ingress.length === 0) return [];
     const reasons = new Map(unservedRoutes(world, summary).map(({ route, reason }) => [route, reason]));
     const outage = summary.healthy.length === 0 ? serviceView(world, nowMs, summary).problem?.reason : undefined;

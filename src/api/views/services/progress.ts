@@ -2,6 +2,7 @@
 // result includes a message that explains the wait. Pure.
 
 import type { ProgressView } from "#contract/cluster/system.ts";
+import { deploymentsOf, deploymentToUndo } from "#core/facts/cluster/deployments.ts";
 import { engineDownCondition, isOfflineEdgeNode } from "#core/facts/nodes/nodes.ts";
 import { findFailedAttempt, servicesAwaiting } from "#core/facts/services/completion.ts";
 import { currentVersion } from "#core/facts/services/current-version.ts";
@@ -406,7 +407,10 @@ function convergedOutcome(
   waitMonitor: boolean,
 ): Outcome {
   // Do not report the rollback if the service was changed again afterwards, for example by scaling.
-  const isLatestChange = (rollout.completedAtMs ?? 0) >= service.updatedAtMs;
+  // A user's rollback is also over once the stack has had another deployment.
+  const isLatestChange =
+    (rollout.completedAtMs ?? 0) >= service.updatedAtMs &&
+    (service.isAutoRollback === true || deploymentToUndo(deploymentsOf(state, service.stack).slice(-1)) === undefined);
   const hasCompleted =
     isRunSkipped(service) || (desiredTaskCount > 0 && activeTasks.every((task) => isCompleted(state, task)));
   if (rollout.state === "rolled_back" && isLatestChange && (!hasCompleted || service.isAutoRollback === true))

@@ -142,7 +142,10 @@ const rolloutHistory = buildCommand<ProjectFlags & { readonly json: boolean }, [
       const name = await requireProject(this, flags);
       const deployments = await client("GET /v1/stacks/{name}/deployments", { name });
       if (json) return printJson(this, deployments);
-      return printResult(this, renderDeployments(name, deployments, this.nowMs(), tableWidth(this)));
+      printResult(this, renderDeployments(name, deployments, this.nowMs(), tableWidth(this)));
+      if (deployments.some(({ isRollbackTarget }) => isRollbackTarget))
+        printInfo(this, "<: davit rollback returns here");
+      return;
     }
     if (flags.projectName !== undefined || (flags.file ?? []).length > 0)
       throw new DavitError("invalid_input", "--project-name and --file choose a stack, and do not apply to a service", {

@@ -1,13 +1,14 @@
 // Decides what becomes of a service that has left its stack's file. If clients may call it, it serves until the rest of
 // the deployment has succeeded, unless another service needs what it has. Pure.
 
+import type { VersionRef } from "../../model/deployment.ts";
 import { routeKey } from "../../model/network/ingress.ts";
 import { publishedPortsOf } from "../../model/network/published-port.ts";
 import type { Service } from "../../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
+import { servicesOfStack } from "../cluster/deployments.ts";
 import { specOf } from "../services/current-version.ts";
-import { currentRolloutOf } from "../services/rollouts.ts";
 import { localDataOf } from "../volumes/local-data.ts";
 import { changeResultOf } from "./change-result.ts";
 import type { ServiceUse } from "./service-uses.ts";
@@ -64,22 +65,29 @@ function exclusivePartsOf({ template: { container, onLeaseLost } }: ServiceSpec)
 
 /**
  * Returns the keys of the routes that the service does not serve now, because another service of its stack has them too.
- * A leaving service keeps a route until its successor is healthy. One that has failed once must also pass its monitor
- * period. `leaving` are all leaving services.
+ * `leaving` are all leaving services.
  */
 export function withheldRoutesOf(state: State, service: Service, leaving: readonly Service[]): ReadonlySet<string> {
-  const ofStack = leaving.filter(({ stack, id }) => stack === service.stack && id !== service.id);
-  const keysOf = (services: Iterable<Service>): ReadonlySet<string> =>
-    new Set([...services].flatMap((one) => (specOf(state, one).ingress ?? []).map(routeKey)));
-  if (service.leaving === undefined) return keysOf(ofStack.length === 0 || takesRoutes(state, service) ? [] : ofStack);
-  const successors = state.service.values().filter((one) => one.stack === service.stack && one.leaving === undefined);
-  const newer = ofStack.filter(({ createdAtMs }) => createdAtMs > service.createdAtMs);
-  return keysOf([...successors.filter((one) => takesRoutes(state, one)), ...newer]);
+  const newestFirst = leaving
+    .filter(({ stack }) => stack === service.stack)
+    .sort((a, b) => b.createdAtMs - a.createdAtMs);
+  if (newestFirst.length === 0) return new Set();
+  const staying = servicesOfStack(state, service.stack).filter((one) => one.leaving === undefined);
+  const byRank = [...newestFirst.filter((one) => keepsRoutes(state, one)), ...staying, ...newestFirst];
+  const ahead = byRank.slice(
+    0,
+    byRank.findIndex(({ id }) => id === service.id),
+  );
+  return new Set(ahead.flatMap((one) => (specOf(state, one).ingress ?? []).map(routeKey)));
 }
 
-function takesRoutes(state: State, service: Service): boolean {
-  const result = changeResultOf(state, service);
-  return (
-    result === "succeeded" || (result === "monitored" && currentRolloutOf(state, service)?.failedTaskIds.length === 0)
-  );
+/** A leaving service gives up its routes when the rest is healthy. What has failed once must also pass its monitor period. */
+function keepsRoutes(state: State, { leaving }: Service): boolean {
+  const isHealthy = (awaited: VersionRef): boolean => {
+    const result = changeResultOf(state, awaited);
+    return (
+      result === "succeeded" || (result === "monitored" && state.rollout.get(awaited.id)?.failedTaskIds.length === 0)
+    );
+  };
+  return leaving?.awaits.every(isHealthy) === false;
 }

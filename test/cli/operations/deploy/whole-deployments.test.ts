@@ -148,6 +148,13 @@ describe("a renamed service", () => {
     expect([...state.service.values()].map(({ name }) => name)).toEqual(["shop_web"]);
   });
 
+  test("leaves the route with the old one if another service fails, and lists the route once", async () => {
+    const { deploy, routed, client } = await shop({ web: { image: "web:1", ...ROUTE }, api: { image: "api:1" } });
+    await deploy({ app: { image: "web:2", ...ROUTE }, api: { image: "bad" } });
+    expect(routed()).toEqual(["shop_web"]);
+    expect(await client("GET /v1/ingress")).toMatchObject([{ service: "shop_web" }]);
+  });
+
   test("gives the route back if it crashes while it is monitored", async () => {
     const { send, model, routed, taskOf, running } = await shop({ web: { image: "web:1", ...ROUTE } });
     await send({ app: { image: "web:2", ...ROUTE } });
@@ -354,6 +361,34 @@ describe("davit rollback", () => {
     expect((await history()).map(({ number }) => number)).toEqual([14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 1]);
     await rollBack();
     expect(running()).toEqual(["web:1", "worker:1"]);
+  });
+
+  test("stays the remedy of a failed deployment after a change of another service, and leaves no note behind", async () => {
+    const { deploy, davit, running } = await shop({ ...release("web:1", "worker:1"), blog: { image: "blog:1" } });
+    await deploy({ ...release("bad", "worker:2"), blog: { image: "blog:1" } });
+    await davit("service update shop_blog --image blog:2 -d");
+    expect((await davit("status")).said.replaceAll(/\s+/g, " ")).toContain("davit stack rollback shop --yes");
+    await davit("stack rollback shop --yes -d");
+    expect([running(), (await davit("status")).said]).toEqual([
+      ["blog:1", "web:1", "worker:1"],
+      expect.stringContaining("no problems"),
+    ]);
+    await deploy({ ...release("web:1", "worker:1"), blog: { image: "blog:3" } });
+    expect((await davit("deploy")).said).not.toContain("rolled back");
+  });
+
+  test("names all that a script's single step leaves undone, and one command makes one deployment", async () => {
+    const { deploy, davit, write, rollBack, routed, history } = await shop({
+      web: { image: "web:1", ...ROUTE },
+      api: { image: "api:1" },
+    });
+    await deploy({ app: { image: "web:2", ...ROUTE }, api: { image: "bad" } });
+    write("compose.yaml", JSON.stringify({ name: "shop", services: { api: { image: "api:2" } } }));
+    await davit("deploy -d api");
+    expect([await history(), routed()]).toMatchObject([[{ number: 3 }, {}, {}], ["shop_app"]]);
+    expect((await rollBack()).said).toContain("would also bring back shop_web, remove shop_app");
+    await rollBack("--yes");
+    expect(routed()).toEqual(["shop_web"]);
   });
 
   test("finishes the rollback of one service, instead of undoing it", async () => {
