@@ -8,6 +8,7 @@ import { imagesAfterRemoval } from "../../facts/services/rolled-back-images.ts";
 import { changeResultOf } from "../../facts/stacks/change-result.ts";
 import { currentHistoryOf, historyChanges, withNewest } from "../../facts/stacks/deployment-history.ts";
 import { withLastRecords } from "../../facts/stacks/returning-service.ts";
+import type { VersionRef } from "../../model/deployment.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import { eventOf, standardEvent } from "../../model/events.ts";
 import type { Change, EventDraft, Service } from "../../model/records.ts";
@@ -58,9 +59,10 @@ function planRemovals(
 ): StackChange | undefined {
   const leaving = services.filter((service) => service.leaving !== undefined);
   if (leaving.length === 0) return undefined;
-  const done = leaving.filter((one) =>
-    one.leaving?.awaits.every((awaited) => changeResultOf(state, awaited) === "succeeded"),
-  );
+  // A later version, as after `davit service update`, may have mended the awaited one.
+  const hasSucceeded = ({ id, version }: VersionRef): boolean =>
+    changeResultOf(state, { id, version: Math.max(version, state.service.get(id)?.version ?? 0) }) === "succeeded";
+  const done = leaving.filter((one) => one.leaving?.awaits.every(hasSucceeded));
   if (done.length > 0) return { history, ...removal(state, done, "the rest of its deployment has succeeded") };
   for (const group of [...leaving.map((service) => [service]), leaving]) {
     const successor = findServiceWithoutRoom(view, state, group);
