@@ -48,6 +48,8 @@ export type DeployedService = VersionRef & {
   readonly returnedTo?: number;
   /** Why davit has removed this new service again, and brought back the one whose place it took. */
   readonly undoneBecause?: string;
+  /** Set if it had left the file and still served, when only some services were changed. */
+  readonly leaving?: Leaving;
   /** Set once the service is removed. */
   readonly lastRecord?: LastRecord;
 };

@@ -9,7 +9,7 @@ import { mayBeCalled, neededFrom } from "../../facts/stacks/leaving-services.ts"
 import { serviceUses } from "../../facts/stacks/service-uses.ts";
 import { versionViolations } from "../../grants/missing-grants.ts";
 import { StackScope } from "../../grants/stack-scope.ts";
-import type { RemovedService, VersionRef } from "../../model/deployment.ts";
+import type { Leaving, RemovedService, VersionRef } from "../../model/deployment.ts";
 import type { Service } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { standardEvent } from "../base/command.ts";
@@ -18,6 +18,14 @@ import { releaseAddress } from "../network/service-address.ts";
 import { addStep, type DeployContext, stateSoFar } from "./deployment.ts";
 
 type Removal = Pick<DeployContext, "state" | "context" | "changeSet" | "steps" | "stack">;
+
+const LEAVING_NOTE = "it serves until the rest has succeeded, and then its tasks stop";
+
+export function markLeaving(deploy: Removal, service: Service, leaving: Leaving): void {
+  deploy.changeSet.replace("service", service, { ...service, leaving });
+  deploy.changeSet.addEvent(standardEvent("service.leaving", service, LEAVING_NOTE));
+  addStep(deploy, "remove", "service", service.name, LEAVING_NOTE, "service.leaving", true);
+}
 
 export function removeAtOnce(
   deploy: Removal,
@@ -65,12 +73,9 @@ export function removeLast(
   for (const service of staying.toSorted(byName)) {
     const used = specOf(state, service).template.networks.map(({ network }) => network);
     const networks = isWhole ? used.filter((name) => !keptNetworks.has(name)) : (service.leaving?.networks ?? []);
-    const description = "it serves until the rest has succeeded, and then its tasks stop";
-    if (!deepEqual(service.leaving, { awaits, networks })) {
-      deploy.changeSet.replace("service", service, { ...service, leaving: { awaits, networks } });
-      deploy.changeSet.addEvent(standardEvent("service.leaving", service, description));
-      addStep(deploy, "remove", "service", service.name, description, "service.leaving", true);
-    } else addStep(deploy, "unchanged", "service", service.name, description);
+    if (deepEqual(service.leaving, { awaits, networks }))
+      addStep(deploy, "unchanged", "service", service.name, LEAVING_NOTE);
+    else markLeaving(deploy, service, { awaits, networks });
   }
   return removed.map((service) => {
     const successorIds = needsOf(service).map(({ successor }) => successor.id);
@@ -94,7 +99,8 @@ function awaitedVersions(
   const unfinished = unwanted
     .flatMap(({ leaving }) => leaving?.awaits ?? [])
     .filter((awaited) => (!isWhole || isWanted(awaited)) && changeResultOf(after, awaited) !== "succeeded");
-  const versions = new Map([...unfinished, ...changed].map(({ id, version }) => [id, { id, version }]));
+  const staying = changed.filter(({ leaving }) => leaving === undefined);
+  const versions = new Map([...unfinished, ...staying].map(({ id, version }) => [id, { id, version }]));
   return [...versions.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 

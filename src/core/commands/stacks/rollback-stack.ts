@@ -1,6 +1,7 @@
 // Returns a stack to its last good deployment in one commit. Changed services go back to their versions, removed ones
 // return, and added ones are removed. rollback-goal.ts decides which versions those are. Pure.
 
+import { deepEqual } from "../../base/canonical.ts";
 import { byName } from "../../base/compare.ts";
 import { DavitError } from "../../base/errors.ts";
 import { optionalField } from "../../base/optional-field.ts";
@@ -46,7 +47,7 @@ import { specsOutsideStack, withoutLeaving } from "./deploy-services.ts";
 import { checkRoutes, type DeployResult } from "./deploy-stack.ts";
 import { addStep, type DeployContext, nameTakenError, stateSoFar } from "./deployment.ts";
 import { deploymentChanges } from "./record-deployment.ts";
-import { removeLast } from "./remove-services.ts";
+import { markLeaving, removeLast } from "./remove-services.ts";
 
 export type RollbackResult = DeployResult & {
   readonly returnsTo?: Pick<Deployment, "number" | "createdAtMs">;
@@ -127,8 +128,12 @@ function restoreServices(
     const service = state.service.get(wanted.id);
     if (service === undefined) continue;
     const wasChanged = undone?.services.some(({ id, isChanged }) => id === service.id && isChanged) === true;
-    if (service.version !== wanted.version) changed.push(revertService(deploy, withoutLeaving(service), wanted));
-    else if (
+    const { leaving } = wanted;
+    const next = leaving === undefined ? withoutLeaving(service) : { ...service, leaving };
+    if (service.version !== wanted.version) changed.push(revertService(deploy, next, wanted));
+    else if (leaving !== undefined) {
+      if (!deepEqual(service.leaving, leaving)) markLeaving(deploy, service, leaving);
+    } else if (
       service.leaving !== undefined &&
       (goal.deployment !== undefined || undone?.removed.some(({ id }) => id === service.id))
     ) {
@@ -199,7 +204,8 @@ function returnServices(
     if (owner !== undefined) throw nameTakenError("service", wanted.name, owner.stack);
     checkNothingRemoved(state, wanted, wanted.version);
     const change = { nowMs: context.nowMs, reason: `rolled back by request: version ${wanted.version} returns` };
-    return returningService(state, requireVersion(state, wanted), wanted.lastRecord, change);
+    const record = returningService(state, requireVersion(state, wanted), wanted.lastRecord, change);
+    return { ...record, ...optionalField("leaving", wanted.leaving) };
   });
   const withReturned = stateAfter(
     state,

@@ -77,7 +77,8 @@ export function withNext(
     const entry = before.get(id);
     const fromVersion = entry && finalVersionOf(entry);
     const isChanged = (leaving === undefined && fromVersion !== version) || awaitedIds?.has(id) === true;
-    return { id, name, version, ...(isChanged && { isChanged, ...optionalField("fromVersion", fromVersion) }) };
+    const change = isChanged && { isChanged, ...optionalField("fromVersion", fromVersion) };
+    return { id, name, version, ...change, ...optionalField("leaving", leaving) };
   });
   const changed = members.filter(({ id, version }) =>
     services.some((one) => one.id === id && one.isChanged && one.fromVersion !== version),

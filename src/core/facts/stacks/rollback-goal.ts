@@ -3,7 +3,7 @@
 // the last deployment is undone. Pure.
 
 import type { ServiceId } from "../../base/ids.ts";
-import type { DeployedService, Deployment } from "../../model/deployment.ts";
+import type { DeployedService, Deployment, Leaving, VersionRef } from "../../model/deployment.ts";
 import type { Service } from "../../model/records.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import {
@@ -21,6 +21,8 @@ import { versionsOf } from "../services/versions.ts";
 export type GoalService = Pick<DeployedService, "id" | "name" | "version" | "lastRecord"> & {
   /** The version that the deployment had, if that has failed and is skipped. */
   readonly skippedVersion?: number;
+  /** Set if it only stands in for a service that does not work. */
+  readonly leaving?: Leaving;
 };
 
 export type RollbackGoal = {
@@ -82,12 +84,20 @@ function touchedServices(state: State, deployments: History): ReadonlySet<Servic
 
 /** A deployment can succeed while a service that it left alone has a failed version. No rollback leads to that one. */
 function goalServicesOf(state: State, { services }: Deployment): readonly GoalService[] {
-  return services
-    .filter(({ undoneBecause }) => undoneBecause === undefined)
+  const members = services.filter(({ undoneBecause }) => undoneBecause === undefined);
+  const hasWorked = ({ id, version }: VersionRef): boolean =>
+    members.some(
+      (one) =>
+        one.id === id &&
+        finalVersionOf(one) >= version &&
+        state.serviceVersion.get(versionKey(id, finalVersionOf(one)))?.stable === true,
+    );
+  return members
+    .filter(({ leaving }) => leaving?.awaits.every(hasWorked) !== true)
     .map((entry) => {
-      const { id, name, lastRecord } = entry;
+      const { id, name, lastRecord, leaving } = entry;
       const version = finalVersionOf(entry);
-      const goal = { id, name, version, ...(lastRecord && { lastRecord }) };
+      const goal = { id, name, version, ...(lastRecord && { lastRecord }), ...(leaving && { leaving }) };
       const [service, stored] = [state.service.get(id), state.serviceVersion.get(versionKey(id, version))];
       if (service === undefined || stored === undefined) return goal;
       const hasFailed =

@@ -63,21 +63,35 @@ function planRemovals(
   const hasSucceeded = ({ id, version }: VersionRef): boolean =>
     changeResultOf(state, { id, version: Math.max(version, state.service.get(id)?.version ?? 0) }) === "succeeded";
   const done = leaving.filter((one) => one.leaving?.awaits.every(hasSucceeded));
-  if (done.length > 0) return { history, ...removal(state, done, "the rest of its deployment has succeeded") };
+  if (done.length > 0)
+    return { history: withRemoved(history, done), ...removal(state, done, "the rest of its deployment has succeeded") };
   for (const group of [...leaving.map((service) => [service]), leaving]) {
     const successor = findServiceWithoutRoom(view, state, group);
     if (successor === undefined) continue;
-    const ids = new Set<ServiceId>(group.map(({ id }) => id));
-    const noted = withNewest(history, (newest) => ({
-      ...newest,
-      removed: [
-        ...newest.removed.filter(({ id }) => !ids.has(id)),
-        ...group.map(({ id, name, version }) => ({ id, name, version, successorIds: [successor.id] })),
-      ],
-    }));
-    return { history: noted, ...removal(state, group, `${successor.name} needs its room`) };
+    return {
+      history: withRemoved(history, group, successor),
+      ...removal(state, group, `${successor.name} needs its room`),
+    };
   }
   return undefined;
+}
+
+/** The removal is part of the newest deployment, and makes no record of its own. */
+function withRemoved(history: History, services: readonly Service[], successor?: Service): History {
+  const ids = new Set<ServiceId>(services.map(({ id }) => id));
+  return withNewest(history, (newest) => ({
+    ...newest,
+    services: newest.services.filter(({ id }) => !ids.has(id)),
+    removed: [
+      ...newest.removed.filter(({ id }) => !ids.has(id)),
+      ...services.map(({ id, name, version }) => ({
+        id,
+        name,
+        version,
+        ...(successor && { successorIds: [successor.id] }),
+      })),
+    ],
+  }));
 }
 
 /** Returns an awaited service with a task that no node can take now, but could without these services. */

@@ -3,6 +3,7 @@
 import { expect, test } from "vitest";
 import { updateService } from "#core/commands/services/services.ts";
 import { recordDeployments } from "#core/commands/stacks/record-deployment.ts";
+import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { StackModel } from "#test/fakes/stack-model.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";
@@ -34,4 +35,22 @@ test("a service that has left the file goes when an update of the failed service
   const world = afterFailedRename();
   update(world, "site", "web:2");
   expect(namesOf(world)).toEqual(["shop_site", "shop_worker"]);
+});
+
+test("the removal of a leaving service makes no deployment of its own", () => {
+  const world = afterFailedRename();
+  update(world, "site", "web:2");
+  world.command(rollbackStack("shop", true));
+  expect(namesOf(world)).toEqual(["shop_web", "shop_worker"]);
+});
+
+test.each([
+  ["leaves out a leaving service whose successor worked", "site", ["shop_site", "shop_worker"]],
+  ["lets a leaving service stand in for a failed one", "worker", ["shop_site", "shop_web (leaving)", "shop_worker"]],
+])("a rollback to the update of a single service %s", (_, name, names) => {
+  const world = afterFailedRename();
+  update(world, name, "other:2");
+  world.deployStack([routed("site", "web:3"), plain("worker", "worker:3")]);
+  world.command(rollbackStack("shop", true));
+  expect(namesOf(world)).toEqual(names);
 });
