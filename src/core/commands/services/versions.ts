@@ -1,7 +1,7 @@
 // Manages the version history of a service: adds the next version, and deletes old ones. Pure.
 
 import { optionalField } from "../../base/optional-field.ts";
-import { versionsKeptForRollback } from "../../facts/cluster/deployments.ts";
+import { deploymentsOf, versionsKeptForRollback } from "../../facts/cluster/deployments.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
 import { findRolledBackVersion } from "../../facts/services/rolled-back-images.ts";
 import { isGoodVersion, isRejected, phaseOf } from "../../facts/services/rollouts.ts";
@@ -95,7 +95,11 @@ export function addVersion(
   isRestart: boolean,
 ): ServiceVersion {
   const versions = versionsOf(state, service.id);
-  const number = (versions.at(-1)?.version ?? service.version) + 1;
+  // A service that has returned to its stack has lost versions which the stack's history still names.
+  const recorded = deploymentsOf(state, service.stack).flatMap(({ services }) =>
+    services.flatMap(({ id, version }) => (id === service.id ? version : [])),
+  );
+  const number = Math.max(versions.at(-1)?.version ?? service.version, ...recorded) + 1;
   const record = versionRecord(service.id, number, spec, reason, withSourceOfImage(state, spec, context), {
     current: currentVersion(state, service),
     isForced: isRestart,

@@ -54,3 +54,14 @@ test.each([
   world.command(rollbackStack("shop", true));
   expect(namesOf(world)).toEqual(names);
 });
+
+test("a service that a rollback has brought back does not use the number of a dropped version again", () => {
+  const world = new StackModel();
+  world.broken.add("bad").add("bad:2");
+  world.deployStack([plain("web", "web:1"), plain("worker", "worker:1")]);
+  world.deployStack([plain("web", "web:1"), plain("worker", "bad")]);
+  for (const image of ["bad", "bad:2"]) world.deployStack([plain("web", image)]);
+  world.command(rollbackStack("shop", true));
+  update(world, "worker", "worker:2");
+  expect(world.state.service.get(world.idOf("worker"))?.version).toBe(3);
+});
