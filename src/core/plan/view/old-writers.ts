@@ -7,6 +7,7 @@ import { isGlobalService, nodesWith, tiedNodesOf } from "../../facts/volumes/cop
 import { localDataOf } from "../../facts/volumes/local-data.ts";
 import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
 import type { Task } from "../../model/records.ts";
+import type { TaskTemplate } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import type { ClusterUsage } from "../../place/cluster-usage.ts";
 import type { PlacementRequest } from "../../place/placement-request.ts";
@@ -37,9 +38,19 @@ function isFromRemovedServiceOfSameName(state: State, old: Task, { serviceId, sl
   return serviceNameOf(old, state) === state.service.get(serviceId)?.name;
 }
 
-/** Whether a new service writes where `old`, the task of a removed service, does. That is how a service is renamed. */
+/**
+ * Whether a service begins to write where `old`, the task of a removed service, does. That is how a service is renamed.
+ * One that already runs on this data has shared it all along.
+ */
 export function handsOverData(state: State, old: Task, { serviceId, template }: PlacementRequest): boolean {
-  if ((state.service.get(serviceId)?.createdAtMs ?? 0) < old.createdAtMs) return false;
   const oldData = localDataOf(templateOf(state, old)?.container ?? { mounts: [] });
-  return localDataOf(template.container).some(({ source }) => oldData.some((data) => data.source === source));
+  const usesOldData = (one: TaskTemplate | undefined): boolean =>
+    localDataOf(one?.container ?? { mounts: [] }).some(({ source }) => oldData.some((data) => data.source === source));
+  const isSharing = (task: Task): boolean =>
+    task.serviceId === serviceId &&
+    task.desired === "running" &&
+    task.nodeId !== undefined &&
+    task.isPrepareOnly !== true &&
+    usesOldData(templateOf(state, task));
+  return usesOldData(template) && !state.task.values().some(isSharing);
 }

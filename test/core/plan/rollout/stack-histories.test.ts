@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 import { updateService } from "#core/commands/services/services.ts";
 import { recordDeployments } from "#core/commands/stacks/record-deployment.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
+import type { Task } from "#core/model/records.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { StackModel } from "#test/fakes/stack-model.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";
@@ -64,4 +65,24 @@ test("a service that a rollback has brought back does not use the number of a dr
   world.command(rollbackStack("shop", true));
   update(world, "worker", "worker:2");
   expect(world.state.service.get(world.idOf("worker"))?.version).toBe(3);
+});
+
+test.each([
+  ["a renamed service, after the wall clock has jumped forward,", "store", 3_600_000],
+  ["an older service that takes over a volume", "worker", 0],
+])("%s waits until the removed one has stopped writing", (_, name, jumpMs) => {
+  const world = new StackModel();
+  const withData = (owner: string) => serviceOf("shop", owner, { replicas: 1, volume: "shop_data" });
+  world.deployStack([plain("worker", "worker:1")]);
+  world.deployStack([plain("worker", "worker:1"), withData("db")]);
+  const [old = expect.fail("no task")] = world.running(world.idOf("db"));
+  world.deployStack([withData(name)], 0);
+  // A jump moves the times of tasks, and not those of services.
+  world.state.task.set(old.id, { ...old, createdAtMs: old.createdAtMs + jumpMs });
+  const isPlaced = ({ nodeId, volumes }: Task): boolean => nodeId !== undefined && volumes.length > 0;
+  world.run(20_000, () => {
+    if (world.state.taskStatus.get(old.id)?.state === "running")
+      expect(world.live(world.idOf(name)).filter(isPlaced)).toEqual([]);
+  });
+  expect(world.images(name)).toEqual(["web:v1"]);
 });
