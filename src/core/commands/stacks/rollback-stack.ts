@@ -7,6 +7,7 @@ import { DavitError } from "../../base/errors.ts";
 import { optionalField } from "../../base/optional-field.ts";
 import { deploymentToUndo, servicesOfStack } from "../../facts/cluster/deployments.ts";
 import { currentVersion, specOf } from "../../facts/services/current-version.ts";
+import { currentRolloutOf, isInProgress } from "../../facts/services/rollouts.ts";
 import { migrationWarnings } from "../../facts/stacks/completed-migrations.ts";
 import { currentHistoryOf } from "../../facts/stacks/deployment-history.ts";
 import { neededFrom } from "../../facts/stacks/leaving-services.ts";
@@ -24,6 +25,7 @@ import { stateAfter } from "../../model/draft-state.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { isRunSkipped } from "../../model/scale.ts";
 import { shortReference } from "../../model/services/image.ts";
+import { isJobMode } from "../../model/services/service-spec.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { type Command, standardEvent } from "../base/command.ts";
@@ -102,6 +104,7 @@ export function rollbackStack(stack: string, hasConsent = false): Command<Rollba
       isRollback: true,
       isWhole: true,
       removed,
+      awaitedIds: new Set(goal.services.flatMap(({ id }) => (isOnItsWay(state, id) ? id : []))),
       ...(number !== undefined && { returnsTo: number }),
     } as const;
     deploy.changeSet.addChanges(deploymentChanges(state, after, stack, context, details));
@@ -153,6 +156,14 @@ function restoreServices(
     )
       deployNetwork(deploy, network);
   return changed;
+}
+
+/** Whether an earlier update or rollback of the service has yet to replace tasks. The rollback succeeds only after that. */
+function isOnItsWay(state: State, id: string): boolean {
+  const service = state.service.get(id);
+  if (service === undefined) return false;
+  const rollout = currentRolloutOf(state, service);
+  return rollout === undefined ? !isJobMode(service.mode) : rollout.fromVersion !== undefined && isInProgress(rollout);
 }
 
 function isFailedRollback({ version, previousVersion = 0 }: Service): boolean {

@@ -1,9 +1,11 @@
 // Tests what a stack runs after longer sequences of deployments, changes of single services and rollbacks.
 
 import { expect, test } from "vitest";
+import { pauseRollout, resumeRollout } from "#core/commands/services/rollouts.ts";
 import { updateService } from "#core/commands/services/services.ts";
 import { recordDeployments } from "#core/commands/stacks/record-deployment.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
+import { deploymentsOf } from "#core/facts/cluster/deployments.ts";
 import type { Task } from "#core/model/records.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { StackModel } from "#test/fakes/stack-model.ts";
@@ -85,4 +87,20 @@ test.each([
       expect(world.live(world.idOf(name)).filter(isPlaced)).toEqual([]);
   });
   expect(world.images(name)).toEqual(["web:v1"]);
+});
+
+test("a rollback succeeds only when a service that it leaves alone has finished its update", () => {
+  const world = new StackModel();
+  const api = (image: string) => serviceOf("shop", "api", { image, replicas: 3 });
+  world.deployStack([api("api:1"), plain("web", "web:1")]);
+  world.deployStack([api("api:2"), plain("web", "web:1")], 500);
+  world.command(pauseRollout({ ref: "shop_api" }));
+  update(world, "web", "web:2");
+  update(world, "web", "web:3");
+  world.command(rollbackStack("shop", true));
+  const newest = () => deploymentsOf(world.state, "shop").at(-1);
+  expect(world.images("api")).toContain("api:1");
+  expect(newest()).toMatchObject({ returnsTo: 3, outcome: "running" });
+  world.command(resumeRollout({ ref: "shop_api" }));
+  expect(newest()?.outcome).toBe("succeeded");
 });
