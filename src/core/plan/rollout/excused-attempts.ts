@@ -5,6 +5,7 @@ import { failedAttempts } from "../../facts/services/tasks.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
 import { isHealthyOrCompleted, type ServiceSnapshot } from "../view/service-snapshot.ts";
+import type { SlotProgress } from "./task-sets.ts";
 
 /** Returns true if it added a step. */
 export function excuseAttempts(
@@ -38,9 +39,17 @@ export function restartMonitoring(
   builder: PlanBuilder,
   { service, tasks }: ServiceSnapshot,
   rollout: Rollout,
+  { done }: SlotProgress,
 ): boolean {
+  // A slot that another task serves, as during a move, would end the restarted rollout at once.
+  const served = new Set(done.flatMap(({ active }) => active.map(({ record }) => record.id)));
   const down = tasks.filter(
-    (task) => task.isActive && task.isCurrent && !isHealthyOrCompleted(task) && failedAttempts(task.status) > 0,
+    (task) =>
+      !served.has(task.record.id) &&
+      task.isActive &&
+      task.isCurrent &&
+      !isHealthyOrCompleted(task) &&
+      failedAttempts(task.status) > 0,
   );
   if (down.length === 0) return false;
   const isExcused = down.some(({ record, hasFailed }) => record.excusedAttempts !== undefined && !hasFailed);

@@ -10,6 +10,7 @@ import type { Task } from "#core/model/records.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { StackModel } from "#test/fakes/stack-model.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";
+import { UPDATE } from "#test/fakes/world-model.ts";
 
 const plain = (name: string, image: string): ServiceSpec => serviceOf("shop", name, { image, replicas: 1 });
 
@@ -103,4 +104,19 @@ test("a rollback succeeds only when a service that it leaves alone has finished 
   expect(newest()).toMatchObject({ returnsTo: 3, outcome: "running" });
   world.command(resumeRollout({ ref: "shop_api" }));
   expect(newest()?.outcome).toBe("succeeded");
+});
+
+test("the plan converges if a move of a renamed service's task fails within the monitor period", () => {
+  const world = new StackModel();
+  world.deployStack([routed("web", "web:1")]);
+  world.deployStack([{ ...routed("site", "web:2"), update: { ...UPDATE, order: "start-first", monitorMs: 60_000 } }]);
+  const [task] = world.running(world.idOf("site"));
+  world.broken.add("web:2");
+  world.availability(task?.nodeId ?? expect.fail("no task"), "drain");
+  world.run(10_000);
+  expect(world.running(world.idOf("site"))).toContainEqual(expect.objectContaining({ id: task?.id }));
+  expect(world.state.rollout.get(world.idOf("site"))?.state).toBe("watching");
+  world.broken.clear();
+  world.run(120_000);
+  expect(namesOf(world)).toEqual(["shop_site"]);
 });
