@@ -7,6 +7,8 @@ import type { Change, Service, ServiceVersion } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { type History, servicesOfStack } from "../cluster/deployments.ts";
 import { withCompletedVersions } from "../services/completed-versions.ts";
+import { supersedeCauseOf } from "../services/rollouts.ts";
+import { versionsOf } from "../services/versions.ts";
 
 /** Adds the last records of the services that a change removes. */
 export function withLastRecords(before: State, after: State, history: History): History {
@@ -48,6 +50,10 @@ export function returningService(
   const hasCompleted = runsOnce || completedVersions?.includes(version) === true;
   const isAddressTaken = state.service.values().some((other) => other.address === address);
   const requestedRunCount = state.job.get(id)?.requestedRunCount ?? 0;
+  // As after any rollback, davit must not choose a newer version again by itself.
+  const rejectedVersions = versionsOf(state, id).flatMap((one) =>
+    one.version > version || (one.version < version && supersedeCauseOf(one) === "rollback") ? one.version : [],
+  );
   return {
     ...kept,
     id,
@@ -58,6 +64,7 @@ export function returningService(
     updatedAtMs: nowMs,
     version,
     forceUpdateCount,
+    rejectedVersions,
     isRollback: true,
     changeReason: reason,
     keepsHostTies: true,

@@ -120,3 +120,18 @@ test("the plan converges if a move of a renamed service's task fails within the 
   world.run(120_000);
   expect(namesOf(world)).toEqual(["shop_site"]);
 });
+
+test("a service that a rollback has brought back does not go back by itself to a version that was undone", () => {
+  const world = new StackModel();
+  world.broken.add("bad").add("bad:2");
+  world.deployStack([plain("web", "web:1"), plain("worker", "worker:1")]);
+  world.deployStack([plain("web", "bad"), plain("worker", "worker:2")]);
+  world.deployStack([plain("web", "bad:2")]);
+  world.command(rollbackStack("shop", true));
+  for (const [image, failureAction] of [
+    ["bad", "pause"],
+    ["bad:2", "rollback"],
+  ] as const)
+    world.deployStack([plain("web", "web:1"), { ...plain("worker", image), update: { ...UPDATE, failureAction } }]);
+  expect(world.images("worker")).toEqual(["worker:1"]);
+});
