@@ -1,5 +1,5 @@
 // Checks the planner's decisions by replaying each change on a copy of the state. S8: an update does not stop healthy
-// tasks when too few would remain. S9: it respects the parallelism. S11: a failed version starts no tasks, and a
+// tasks when too few would remain. S9: it respects the parallelism. S11: a failed version starts no tasks, and davit's
 // rollback is not rolled back. S12, S13: no task is placed where it does not fit or is not allowed.
 
 import { asId, type NodeId } from "#core/base/ids.ts";
@@ -361,11 +361,22 @@ export class PlanChecks extends BaseObserver {
   #checkServiceChange(state: MutableState, before: Service | undefined, service: Service): void {
     const isByItself = service.isAutoRollback === true && service.version !== before?.version;
     if (!isByItself || before === undefined) {
-      if (before !== undefined) this.#rollbacks.noteCommand(before, service);
+      this.#rollbacks.noteCommand(before ?? { version: newestVersionOf(state, service) }, service);
+      // A new version may get the number of one that was dropped with its removed service.
+      const isChosen = service.isRollback ? before === undefined : service.version !== before?.version;
+      if (isChosen) this.#rollbacks.noteChoice(service);
       for (const key of this.#failed) if (key.startsWith(`${service.id}/`)) this.#failed.delete(key);
       return;
     }
-    this.#findings.check("S11 one rollback", !before.isRollback, () => `a rollback of ${service.name} is rolled back`);
+    // A user's rollback that fails may return to the version that it has replaced, and to no other.
+    const isReturn = before.isRollback && !before.isAutoRollback && service.version === before.previousVersion;
+    this.#findings.check(
+      "S11 one rollback",
+      !before.isRollback || isReturn,
+      () => `a rollback of ${service.name} is rolled back`,
+    );
+    this.#failed.add(`${service.id}/${before.version}/${before.forceUpdateCount}`);
+    if (isReturn) return this.#rollbacks.noteChoice(service);
     this.#findings.check(
       "S11 rejected target",
       !this.#rollbacks.hasRejected(service.id, service.version),
@@ -378,10 +389,11 @@ export class PlanChecks extends BaseObserver {
     const newest = Math.max(0, ...stable.map((version) => version.version));
     this.#findings.check(
       "S11 stable target",
-      this.#findings.exempts("S11 no stable version", newest === 0) || service.version === newest,
+      this.#findings.exempts("S11 no stable version", newest === 0) ||
+        service.version === newest ||
+        this.#findings.exempts("S11 previous version was serving", wasServing(state, before, service.version)),
       () => `${service.name} goes back to version ${service.version}; the last stable one is ${newest}`,
     );
-    this.#failed.add(`${service.id}/${before.version}/${before.forceUpdateCount}`);
   }
 
   /** Tracks failed rollouts. Resuming a rollout clears its failure. */
@@ -414,6 +426,21 @@ export class PlanChecks extends BaseObserver {
         `the rollout of ${service.name} goes on with ${counting} failed tasks, and ${policy.maxFailureRatio} of them may fail`,
     );
   }
+}
+
+/** Without a `failure_action`, a version that was replaced within its monitor period counts as good. */
+function wasServing(state: State, failed: Service, version: number): boolean {
+  const rollout = state.rollout.get(failed.id);
+  const { automatic = [] } = state.serviceVersion.get(versionKey(failed.id, failed.version))?.spec ?? {};
+  return automatic.includes("failureAction") && rollout?.fromVersion === version && rollout.wasHealthy === true;
+}
+
+/** A removed service that returns leaves its newest stored version. */
+function newestVersionOf(state: State, { id, version }: Service): number {
+  return Math.max(
+    version,
+    ...state.serviceVersion.values().flatMap((one) => (one.serviceId === id ? [one.version] : [])),
+  );
 }
 
 /** Whether the failure is in the store. A coordinator may have crashed before saving it. */

@@ -5,6 +5,7 @@
 import { asId, idSourceFrom } from "#core/base/ids.ts";
 import { isLost } from "#core/facts/nodes/nodes.ts";
 import { isPaused } from "#core/facts/services/rollouts.ts";
+import type { DeployedService } from "#core/model/deployment.ts";
 import { TASK_HISTORY_LIMIT, VERSION_HISTORY_LIMIT, type Service, type Task } from "#core/model/records.ts";
 import { type Rollout } from "#core/model/services/rollout.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
@@ -105,7 +106,7 @@ function checkService({ state }: Cluster, service: Service, hosts: readonly Host
   // A task that waits for a node blocks the rollout and the slots after it.
   if (waiting.length > 0 || rollout.state === "paused" || rollout.state === "rollback_paused") return [];
   if (hasUnhealthyDependency(state, hosts, service)) return [];
-  if (awaitsPromotion(state, rollout)) return [];
+  if (awaitsPromotion(state, rollout) || hasLostItsDependency(state, service, rollout)) return [];
   // A broken image need not become healthy, but its update must end. A first deploy keeps retrying.
   if (!isWorkingImage(image))
     return isInProgress(rollout) && rollout.fromVersion !== undefined ? [unfinishedRollout(service, rollout)] : [];
@@ -165,6 +166,23 @@ function hasUnhealthyDependency(state: State, hosts: readonly Host[], service: S
     return !tasks.some((task) => hasHealthyContainer(hosts, task));
   };
   return (spec?.dependsOn ?? []).some(({ service: name }) => isMissing(name));
+}
+
+/** An update does not begin if a dependency that was deployed together with it has gone back. */
+function hasLostItsDependency(state: State, { id, version, isRollback }: Service, { isBlocked }: Rollout): boolean {
+  if (isBlocked !== true || isRollback) return false;
+  const { dependsOn = [] } = state.serviceVersion.get(versionKey(id, version))?.spec ?? {};
+  const hasGoneBack = (entry: DeployedService): boolean => {
+    const other = state.service.get(entry.id);
+    const isNeeded = dependsOn.some(({ service, required }) => service === entry.name && required);
+    return isNeeded && entry.isChanged === true && other?.isRollback === true && other.version !== entry.version;
+  };
+  return state.deployment
+    .values()
+    .some(
+      ({ services }) =>
+        services.some((one) => one.id === id && one.version === version && one.isChanged) && services.some(hasGoneBack),
+    );
 }
 
 /** Reports a task that waits without a reason, or although a node has room for it. */

@@ -10,8 +10,13 @@ export class UserRollbacks {
   #rollbacks: Rollback[] = [];
 
   /** Takes a service before and after a command of the user. */
-  noteCommand({ version: from }: Service, { id, index, version: to, isRollback }: Service): void {
+  noteCommand({ version: from }: Pick<Service, "version">, { id, index, version: to, isRollback }: Service): void {
     if (isRollback && from !== to) this.#rollbacks.push({ serviceId: id, index, from, to });
+  }
+
+  /** Takes a service whose version is wanted: a new one, one that returns, or one that a failed rollback had left. */
+  noteChoice({ id, index, version }: Service): void {
+    this.#rollbacks.push({ serviceId: id, index, from: version, to: version });
   }
 
   /** Forgets the commands that a coordinator had not saved when it crashed. */

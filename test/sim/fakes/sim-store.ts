@@ -15,7 +15,7 @@ import type { SeededRandom } from "../kernel/seeded-random.ts";
 /** The number of events, and of audit entries, that the real store keeps. */
 const KEPT_ENTRIES = 10_000;
 
-export const SIM_SCHEMA = 15;
+export const SIM_SCHEMA = 16;
 
 export type StoreHealth = {
   readonly syncMs: number;
