@@ -3,7 +3,7 @@
 // the first seed. Usage: npm run sim
 // -- [--seeds N] [--seed SEED|new] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N]
 // [--commands a,b] [--services TRAIT] [--stop] [--invariant NAME] [--progress] [--pair] [--sites]
-// [--volumes [--actions a,b]]
+// [--stacks] [--volumes [--actions a,b]]
 
 import { randomInt } from "node:crypto";
 import { parseArgs } from "node:util";
@@ -52,6 +52,7 @@ const { values } = parseArgs({
     volumes: { type: "boolean", default: false },
     pair: { type: "boolean", default: false },
     sites: { type: "boolean", default: false },
+    stacks: { type: "boolean", default: false },
     stop: { type: "boolean", default: false },
     trace: { type: "boolean", default: false },
     json: { type: "boolean", default: false },
@@ -61,9 +62,9 @@ const { values } = parseArgs({
 
 if (values.seed === "new") values.seed = String(randomInt(1_000_000, 2_000_000_000));
 
-const MODES = (["pair", "sites", "volumes"] as const).filter((name) => values[name]);
+const MODES = (["pair", "sites", "stacks", "volumes"] as const).filter((name) => values[name]);
 if (MODES.length > 1) {
-  console.error("sim: use only one of --pair, --sites and --volumes");
+  console.error("sim: use only one of --pair, --sites, --stacks and --volumes");
   process.exit(2);
 }
 const FAULT_NAMES = [...FAULTS, ...(values.pair ? PAIR_FAULTS : []), ...(values.sites ? SITE_FAULTS : [])].map(
@@ -74,6 +75,11 @@ const UNREAD = (values.volumes ? (["jobs", "commands", "services"] as const) : (
 );
 if (UNREAD !== undefined) {
   console.error(`sim: --${UNREAD} ${values.volumes ? "does not work with" : "needs"} --volumes`);
+  process.exit(2);
+}
+const UNUSED = values.stacks && (["jobs", "commands", "services"] as const).find((name) => values[name] !== undefined);
+if (UNUSED) {
+  console.error(`sim: --${UNUSED} does not work with --stacks`);
   process.exit(2);
 }
 const KIND = MODES[0] ?? "general";
@@ -93,6 +99,7 @@ function optionsOf(seed: number): RunOptions {
     isAboutVolumes: values.volumes,
     hasStandby: values.pair,
     hasSites: values.sites,
+    isAboutStacks: values.stacks,
     ...(values.invariant === undefined ? {} : { invariant: values.invariant }),
     ...(values.storm === undefined ? {} : { stormMs: integerOption("storm", 1) * 1_000 }),
     ...(values.nodes === undefined ? {} : { nodes: integerOption("nodes", 1) }),

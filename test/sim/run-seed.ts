@@ -19,6 +19,9 @@ import { NEEDLESS_WAIT_RULE } from "./checks/wait-checks.ts";
 import type { SeededRandom } from "./kernel/seeded-random.ts";
 import { FAILOVER_RULE, SiteChecks } from "./sites/site-checks.ts";
 import { SITE_FAULTS } from "./sites/site-workload.ts";
+import { LeavingChecks } from "./stacks/leaving-checks.ts";
+import { RollbackChecks } from "./stacks/rollback-checks.ts";
+import { type StackChecks, StackOwner } from "./stacks/stack-owner.ts";
 import type { ActionName } from "./volumes/data-operator.ts";
 import { runVolumeSeed } from "./volumes/run-seed.ts";
 import { type Fault, FaultInjector, FAULTS, type CoverageMatrix } from "./workload/faults.ts";
@@ -68,7 +71,9 @@ export type RunOptions = {
   readonly hasStandby?: boolean;
   /** Adds edge nodes in two sites, with their faults, commands and checks. `nodes` then counts the main site. */
   readonly hasSites?: boolean;
-  /** The user of that simulation does only these things, and no faults happen unless `faults` names some. */
+  /** The user deploys and rolls back the releases of one application, and the checks of a stack apply. */
+  readonly isAboutStacks?: boolean;
+  /** The user of the simulation of volumes does only these things, and no faults happen unless `faults` names some. */
   readonly actions?: readonly ActionName[];
   /** The run continues after violations of other invariants than this one. */
   readonly invariant?: string;
@@ -115,6 +120,8 @@ class Run {
   readonly #faults: FaultInjector;
   readonly #untrustedClients: UntrustedClients;
   readonly #pair: PairChecks | undefined;
+  readonly #stackChecks: StackChecks | undefined;
+  readonly #owner: StackOwner | undefined;
   #isActing = true;
 
   constructor(options: RunOptions) {
@@ -144,7 +151,14 @@ class Run {
     this.#pair = PairChecks.of(this.#findings, this.cluster);
     const sites = this.cluster.sites && new SiteChecks(this.#findings, this.cluster);
     if (sites !== undefined) simulation.observers.push(sites);
+    if (options.isAboutStacks === true) {
+      const rollbacks = new RollbackChecks(this.#findings, this.cluster);
+      const leaving = new LeavingChecks(this.#findings, this.cluster);
+      this.#stackChecks = { rollbacks, leaving };
+      simulation.observers.push(rollbacks, leaving);
+    }
     simulation.scheduler.afterEach = () => {
+      this.#stackChecks?.leaving.poll();
       sites?.poll();
       this.#pair?.poll();
       leases.poll();
@@ -154,6 +168,7 @@ class Run {
     reportLoggedBugs(simulation.journal, this.#findings);
     const maker = new ServiceGenerator(simulation, drawn.areBadImagesMade, options.jobs, options.services);
     this.#operator = new Operator(this.cluster, maker, history, this.#engines);
+    this.#owner = this.#stackChecks && new StackOwner(this.cluster, maker, this.#operator, this.#stackChecks);
     this.#faults = new FaultInjector(this.cluster, drawn.faults, this.#untrustedClients);
     for (const host of this.cluster.nodes) {
       const neighbour = host.engine.put(`${FOREIGN_CONTAINER}-${host.name}`, {}, undefined);
@@ -188,7 +203,8 @@ class Run {
     const chance = simulation.chance.fork(`acts ${simulation.scheduler.count}`);
     simulation.scheduler.after(chance.exponential(everyMs), undefined, () => {
       if (!this.#isActing) return;
-      this.#operator.act(commands);
+      if (this.#owner === undefined) this.#operator.act(commands);
+      else this.#owner.act();
       this.#scheduleUserAction(everyMs, commands);
     });
   }
@@ -201,7 +217,8 @@ class Run {
     this.cluster.start();
     this.cluster.run(3_000, this.#hasViolation);
     this.#operator.addGpus();
-    this.#operator.deployNew();
+    if (this.#owner === undefined) this.#operator.deployNew();
+    else this.#owner.deploy();
     this.cluster.run(5_000, this.#hasViolation);
     this.#faults.start();
     if (this.#findings.first === undefined) this.cluster.run(forMs, this.#hasViolation);
@@ -219,13 +236,23 @@ class Run {
       if (state.node.get(host.id)?.confirmedDeadAtMs !== undefined) this.#operator.availability(host, "active");
     if (nodes.every((host) => state.node.get(host.id)?.availability !== "active"))
       for (const host of nodes) this.#operator.availability(host, "active");
-    if (simulation.chance.happens(0.7)) this.#operator.fixBrokenImages();
+    if (simulation.chance.happens(this.#owner === undefined ? 0.7 : 0.2)) this.#operator.fixBrokenImages();
     this.#untrustedClients.checkStaleCoordinators();
     this.cluster.resetMisledNodes();
     this.#checkDueJobsStart();
     this.#operator.suspendAll();
     this.#awaitSteadyState();
     if (this.#findings.first === undefined) this.#pair?.checkLossOfOneMachine();
+    if (this.#owner !== undefined) this.#endWithReleases(this.#owner);
+  }
+
+  /** Without faults, every run also gets a rollback and a release that can succeed. */
+  #endWithReleases(owner: StackOwner): void {
+    for (const step of [() => owner.rollBack(true), () => owner.deployMended()]) {
+      if (this.#findings.first !== undefined) return;
+      step();
+      this.#awaitSteadyState();
+    }
   }
 
   /**
@@ -254,11 +281,17 @@ class Run {
       wanting = this.#unmetConditions();
       if (wanting.length > 0 || this.#engines.starts !== starts) stillSinceMs = simulation.nowMs;
       starts = this.#engines.starts;
-      if (simulation.nowMs - stillSinceMs >= STABLE_MS) return;
+      if (simulation.nowMs - stillSinceMs >= STABLE_MS) return this.#checkSteadyStack();
       if (simulation.nowMs - begunMs > this.#deadlineMs()) break;
     }
     if (wanting.length === 0) this.#findings.report("L1", "containers are started again and again");
     for (const { invariant, sentence } of wanting) this.#findings.report(invariant, sentence);
+  }
+
+  #checkSteadyStack(): void {
+    if (this.cluster.running === undefined) return;
+    this.#stackChecks?.rollbacks.checkSteadyState();
+    this.#stackChecks?.leaving.checkSteadyState();
   }
 
   #unmetConditions(): ReturnType<typeof unmetConditions> {
@@ -298,11 +331,22 @@ class RandomSetup {
   readonly areBadImagesMade: boolean;
   readonly actEveryMs: number;
 
-  constructor({ seed, nodes, isTraced, faults, commands, hasStandby = false, hasSites = false }: RunOptions) {
+  constructor(options: RunOptions) {
+    const {
+      seed,
+      nodes,
+      isTraced,
+      faults,
+      commands,
+      hasStandby = false,
+      hasSites = false,
+      isAboutStacks = false,
+    } = options;
     const first = new Cluster({ seed: `${seed}`, nodes: 0 }).simulation.chance.fork("draw");
     this.cluster = new Cluster({
       seed: `${seed}`,
-      nodes: nodes ?? (hasStandby ? first.oneOf(2, 3, 3, 3, 4, 5) : 1 + first.below(hasSites ? 3 : 12)),
+      nodes:
+        nodes ?? (hasStandby ? first.oneOf(2, 3, 3, 3, 4, 5) : 1 + first.below(hasSites || isAboutStacks ? 3 : 12)),
       edgeSites: hasSites ? ["shop", "shop", "lab", "shop"].slice(0, 2 + first.below(3)) : [],
       hasStandby,
       isTraced: isTraced ?? false,
@@ -310,7 +354,11 @@ class RandomSetup {
     });
     const part = hasSites ? first.oneOf(0, 0.05, 0.2) : first.oneOf(0.05, 0.2, 0.4, 0.7);
     this.areBadImagesMade = first.happens(0.5);
-    this.actEveryMs = first.oneOf(3_000, 8_000, ...(commands === undefined ? [20_000, 60_000] : [15_000]));
+    this.actEveryMs = first.oneOf(
+      3_000,
+      8_000,
+      ...(isAboutStacks ? [5_000] : commands === undefined ? [20_000, 60_000] : [15_000]),
+    );
     const known = [...FAULTS, ...(hasStandby ? PAIR_FAULTS : []), ...(hasSites ? SITE_FAULTS : [])];
     this.faults =
       faults === undefined

@@ -13,7 +13,11 @@ export function seedBlocks(first: number, last: number): readonly (readonly [num
 }
 
 /** Runs the seeds and returns a message for each violation, with the command that reproduces it. */
-export function violationsOf(first: number, last: number, mode?: "volumes" | "pair" | "sites"): readonly string[] {
+export function violationsOf(
+  first: number,
+  last: number,
+  mode?: "volumes" | "pair" | "sites" | "stacks",
+): readonly string[] {
   const found: string[] = [];
   for (let seed = first; seed <= last; seed++) {
     const { violation, lines } = runSeed({
@@ -21,6 +25,7 @@ export function violationsOf(first: number, last: number, mode?: "volumes" | "pa
       isAboutVolumes: mode === "volumes",
       hasStandby: mode === "pair",
       hasSites: mode === "sites",
+      isAboutStacks: mode === "stacks",
     });
     if (violation === undefined) continue;
     const { invariant, sentence } = violation;

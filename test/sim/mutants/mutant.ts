@@ -32,4 +32,6 @@ export type Mutant = Catcher & {
   readonly isAboutPair?: true;
   /** The bug needs edge nodes. */
   readonly isAboutSites?: true;
+  /** The bug needs the releases of a whole stack. */
+  readonly isAboutStacks?: true;
 };

@@ -9,6 +9,7 @@ import type { Mutant } from "./mutant.ts";
 import { PAIR_MUTANTS } from "./pair-mutants.ts";
 import { ROUTE_MUTANTS } from "./route-mutants.ts";
 import { SITE_MUTANTS } from "./site-mutants.ts";
+import { STACK_MUTANTS } from "./stack-mutants.ts";
 import { TRIAL_MUTANTS } from "./trial-mutants.ts";
 import { UNSIMULATED_MUTANTS } from "./unsimulated-mutants.ts";
 import { VOLUME_MUTANTS } from "./volume-mutants.ts";
@@ -209,8 +210,8 @@ const PLANS: readonly Mutant[] = [
     name: "a rollback is rolled back",
     invariant: "S11",
     in: "failureResponse",
-    find: "service.isRollback || (",
-    replace: "(",
+    find: "const { service } = snapshot;",
+    replace: "const service = { ...snapshot.service, isRollback: false };",
     services: "rollback",
     commands: ["image", "rollback"],
     faults: ["container dies"],
@@ -243,8 +244,8 @@ const PLANS: readonly Mutant[] = [
     name: "a volume's writer starts while its predecessor still runs",
     invariant: "S12",
     in: "stopFirstReason",
-    find: 'each.kind === "volume" && !each.readOnly',
-    replace: "false",
+    find: "find(isWritableVolume)",
+    replace: "find(() => false)",
     services: "volume",
     commands: ["image"],
   },
@@ -433,4 +434,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...UNSIMULATED_MUTANTS,
   ...PAIR_MUTANTS,
   ...SITE_MUTANTS,
+  ...STACK_MUTANTS,
 ];

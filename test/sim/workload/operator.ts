@@ -8,6 +8,7 @@ import { confirmDead, removeNode, updateNode } from "#core/commands/nodes/nodes.
 import { runJob, setJobSuspended } from "#core/commands/services/jobs.ts";
 import { rollbackService, scaleService, updateService } from "#core/commands/services/services.ts";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { recordDeployments } from "#core/commands/stacks/record-deployment.ts";
 import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
 import { hasReleasedResources } from "#core/facts/services/tasks.ts";
 import { nodesWith } from "#core/facts/volumes/copies.ts";
@@ -63,6 +64,8 @@ export class Operator {
   readonly #engines: EngineChecks;
   readonly #stacks = new Map<string, StackSpec>();
   #named = 0;
+  /** Whether commands record their deployments, as those of the API do. Otherwise the planner catches up. */
+  recordsDeployments = false;
 
   constructor(cluster: Cluster, maker: ServiceGenerator, history: HistoryChecks, engines: EngineChecks) {
     this.#cluster = cluster;
@@ -309,7 +312,7 @@ export class Operator {
     const { machine, simulation } = this.#cluster;
     let changes: readonly Change[] = [];
     const watched: Command<unknown> = (state, context) => {
-      const outcome = command(state, context);
+      const outcome = (this.recordsDeployments ? recordDeployments(command) : command)(state, context);
       changes = outcome.changes;
       // From here on the command may take effect, even if it is never acknowledged.
       if (changes.length > 0) onDone();

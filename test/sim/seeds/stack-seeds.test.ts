@@ -1,0 +1,11 @@
+// Runs the simulation of a stack's releases with seeds 1 to 6.
+
+import { expect, test } from "vitest";
+import { seedBlocks, violationsOf } from "../seeds.ts";
+
+test.each(seedBlocks(1, 6))(
+  "under random faults, releases fail and are rolled back, and the stack runs one recorded deployment (seeds %i to %i)",
+  (first, last) => {
+    expect(violationsOf(first, last, "stacks")).toEqual([]);
+  },
+);
