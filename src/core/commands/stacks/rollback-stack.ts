@@ -143,7 +143,11 @@ function restoreServices(
       changeSet.replace("service", service, withoutLeaving(service));
       changeSet.addEvent(standardEvent("service.updated", service, "it stays in the stack"));
       addStep(deploy, "update", "service", service.name, "it stays in the stack", "service.updated");
-    } else if (service.isAutoRollback === true && wasChanged && !isFailedRollback(service)) {
+    } else if (
+      service.isAutoRollback === true &&
+      (wasChanged || goal.deployment !== undefined) &&
+      !isFailedRollback(service)
+    ) {
       changed.push(addRollbackConfirmation(state, changeSet, service));
       addStep(deploy, "unchanged", "service", service.name, alreadyBackNote(service));
     }

@@ -43,14 +43,22 @@ export function rollbackGoalOf(state: State, history: History, hasConsent: boole
   const target = deploymentToReturnTo(history);
   const whole = target === undefined ? [] : goalServicesOf(state, target);
   const touchedIds = touchedServices(state, undone);
-  const keptChanges = describeDifferences(services, whole, touchedIds);
-  if (target !== undefined && (hasConsent || keptChanges.length === 0))
+  const isUntouched = ({ id }: { readonly id: ServiceId }): boolean => !touchedIds.has(id);
+  const goesFurther = describeDifferences(services.filter(isUntouched), whole.filter(isUntouched)).length > 0;
+  if (target !== undefined && (hasConsent || !goesFurther))
     return { deployment: target, services: whole, networks: target.networks, keptChanges: [] };
   const goal = [
     ...goalServicesOf(state, previous).filter(({ id }) => touchedIds.has(id)),
-    ...services.filter(({ id }) => !touchedIds.has(id)).map(({ id, name, version }) => ({ id, name, version })),
+    ...services
+      .filter(({ id }) => !touchedIds.has(id))
+      .map(({ id, name, version, leaving }) => ({ id, name, version, ...(leaving && { leaving }) })),
   ];
-  return { deployment: undefined, services: goal, networks: previous.networks, keptChanges: target ? keptChanges : [] };
+  return {
+    deployment: undefined,
+    services: goal,
+    networks: previous.networks,
+    keptChanges: target ? describeDifferences(goal, whole) : [],
+  };
 }
 
 /** Returns the deployment to undo, preceded by the unsuccessful ones that it only repeats. */
@@ -114,18 +122,15 @@ function isStuck(state: State, { id }: Service): boolean {
   return rollout !== undefined && (isPausedByFailure(rollout) || rollout.isBlocked === true);
 }
 
-function describeDifferences(
-  services: readonly Service[],
-  goal: readonly GoalService[],
-  touchedIds: ReadonlySet<ServiceId>,
-): readonly string[] {
+/** Returns what it takes to get from these services to the goal. */
+function describeDifferences(services: readonly GoalService[], goal: readonly GoalService[]): readonly string[] {
   const changed = services.flatMap(({ id, name, version, leaving }) => {
     const wanted = goal.find((one) => one.id === id)?.version;
-    if (touchedIds.has(id) || wanted === version) return [];
+    if (wanted === version) return [];
     if (wanted === undefined) return leaving === undefined ? `remove ${name}` : [];
     return `return ${name} from version ${version} to ${wanted}`;
   });
-  const missing = goal.filter(({ id }) => !touchedIds.has(id) && !services.some((one) => one.id === id));
+  const missing = goal.filter(({ id }) => !services.some((one) => one.id === id));
   return [...changed, ...missing.map(({ name }) => `bring back ${name}`)].sort();
 }
 

@@ -11,8 +11,8 @@ import { withLastRecords } from "../../facts/stacks/returning-service.ts";
 import type { VersionRef } from "../../model/deployment.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import { eventOf, standardEvent } from "../../model/events.ts";
-import type { Change, EventDraft, Service } from "../../model/records.ts";
-import type { State } from "../../model/world.ts";
+import type { Change, EventDraft, Service, ServiceVersion } from "../../model/records.ts";
+import { type State, versionKey } from "../../model/world.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
 import { planReturn, removalChanges, type StackChange } from "./return-predecessor.ts";
@@ -59,9 +59,8 @@ function planRemovals(
 ): StackChange | undefined {
   const leaving = services.filter((service) => service.leaving !== undefined);
   if (leaving.length === 0) return undefined;
-  // A later version, as after `davit service update`, may have mended the awaited one.
-  const hasSucceeded = ({ id, version }: VersionRef): boolean =>
-    changeResultOf(state, { id, version: Math.max(version, state.service.get(id)?.version ?? 0) }) === "succeeded";
+  const hasSucceeded = (awaited: VersionRef): boolean =>
+    changeResultOf(state, mendedVersionOf(state, awaited)) === "succeeded";
   const done = leaving.filter((one) => one.leaving?.awaits.every(hasSucceeded));
   if (done.length > 0)
     return { history: withRemoved(history, done), ...removal(state, done, "the rest of its deployment has succeeded") };
@@ -74,6 +73,22 @@ function planRemovals(
     };
   }
   return undefined;
+}
+
+/**
+ * Returns the later version that stands for an awaited one, as after `davit service update`. One that only changes the
+ * settings of the version to which the service had gone back does not, because that code may need what is leaving.
+ */
+function mendedVersionOf(state: State, awaited: VersionRef): VersionRef {
+  const { id } = awaited;
+  const versionOf = (number = 0): ServiceVersion | undefined => state.serviceVersion.get(versionKey(id, number));
+  const current = versionOf(state.service.get(id)?.version);
+  let origin = current;
+  while (origin !== undefined && origin.version > awaited.version) origin = versionOf(origin.replacedVersion);
+  if (current === undefined || origin === undefined) return awaited;
+  const isOldCode =
+    origin.version < awaited.version && origin.spec.template.container.image === current.spec.template.container.image;
+  return isOldCode ? awaited : { id, version: current.version };
 }
 
 /** The removal is part of the newest deployment, and makes no record of its own. */

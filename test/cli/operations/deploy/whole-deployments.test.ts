@@ -93,6 +93,15 @@ describe("a service that has left the file", () => {
     expect(running()).toEqual(["web:2", "worker:2"]);
   });
 
+  test("stays while the version that came back only gets other settings", async () => {
+    const { deploy, running, davit } = await shop(FIRST);
+    await deploy({ web: { image: "bad", ...ROUTE } });
+    expect((await davit("service update shop_web --env-add A=1 -d")).code).toBe(0);
+    expect(running()).toEqual(["api:1", "web:1"]);
+    await davit("service update shop_web --image web:2 -d");
+    expect(running()).toEqual(["web:2"]);
+  });
+
   test("stops at once if it is a worker", async () => {
     const { deploy, running } = await shop({ web: { image: "web:1", ...ROUTE }, worker: { image: "worker:1" } });
     await deploy({ web: { image: "bad", ...ROUTE } });
