@@ -98,7 +98,7 @@ function checkService({ state }: Cluster, service: Service, hosts: readonly Host
   const tasks = tasksToRun(state, service.id);
   const waiting = tasks.filter((task) => task.nodeId === undefined);
   if (waiting.some(({ waitsFor }) => waitsFor === "service"))
-    return hasUnhealthyDependency(state, hosts, service)
+    return hasUnhealthyDependency(state, hosts, service) || hasLostItsDependency(state, service, rollout)
       ? []
       : [{ invariant: "L6", sentence: `${service.name} waits for what is there: ${waiting[0]?.waitReason}` }];
   const stuck = waiting.flatMap((task) => checkWaitingTask(state, service, task));
