@@ -8,6 +8,7 @@ import { optionalField } from "../../base/optional-field.ts";
 import { deploymentToUndo, servicesOfStack } from "../../facts/cluster/deployments.ts";
 import { currentVersion, specOf } from "../../facts/services/current-version.ts";
 import { currentRolloutOf, isInProgress } from "../../facts/services/rollouts.ts";
+import { runsOutdatedTask } from "../../facts/stacks/change-result.ts";
 import { migrationWarnings } from "../../facts/stacks/completed-migrations.ts";
 import { currentHistoryOf } from "../../facts/stacks/deployment-history.ts";
 import { neededFrom } from "../../facts/stacks/leaving-services.ts";
@@ -167,7 +168,8 @@ function isOnItsWay(state: State, id: string): boolean {
   const service = state.service.get(id);
   if (service === undefined) return false;
   const rollout = currentRolloutOf(state, service);
-  return rollout === undefined ? !isJobMode(service.mode) : rollout.fromVersion !== undefined && isInProgress(rollout);
+  if (rollout === undefined) return !isJobMode(service.mode);
+  return (rollout.fromVersion !== undefined && isInProgress(rollout)) || runsOutdatedTask(state, service);
 }
 
 function isFailedRollback({ version, previousVersion = 0 }: Service): boolean {

@@ -7,11 +7,12 @@ import { isRunSkipped } from "../../model/scale.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
+import { isStoredAsLost } from "../nodes/nodes.ts";
 import { findFailedAttempt, servicesAwaiting, upToDateTasks } from "../services/completion.ts";
 import { currentVersion } from "../services/current-version.ts";
 import { deploymentKey, runsOf } from "../services/jobs.ts";
 import { currentRolloutOf, isPausedByFailure } from "../services/rollouts.ts";
-import { failedAttempts, isCompleted } from "../services/tasks.ts";
+import { failedAttempts, isCompleted, isTaskUpToDate } from "../services/tasks.ts";
 
 /** `monitored`: all new tasks are healthy, and a failure would still count. */
 export type ChangeResult = "running" | "monitored" | "succeeded" | "failed";
@@ -36,15 +37,39 @@ export function changeResultOf(state: State, { id, version }: VersionRef): Chang
 function rolloutResultOf(state: State, service: Service, rollout: Rollout): ChangeResult {
   if (isPausedByFailure(rollout))
     return (service.rolloutRequest?.resumes ?? 0) > (rollout.handledRequests?.resumes ?? 0) ? "running" : "failed";
-  if (rollout.state === "completed" || rollout.state === "rolled_back")
-    return rollout.unhealthyCount === undefined ? "succeeded" : "failed";
-  if (rollout.state === "watching" || rollout.state === "switched") return "monitored";
+  if (rollout.state === "switched") return "monitored";
+  if (["watching", "completed", "rolled_back"].includes(rollout.state)) return endedResultOf(state, service, rollout);
   const keepsFailing = (id: string): boolean => {
     const status = state.taskStatus.get(id);
     const isHopeless = status?.exhausted === true || failedAttempts(status) >= MAX_FIRST_ATTEMPTS;
     return isHopeless && status?.healthy !== true && status?.state !== "complete";
   };
   return rollout.fromVersion === undefined && rollout.failedTaskIds.some(keepsFailing) ? "failed" : "running";
+}
+
+/** A rollout also ends without tasks, or with new ones that fail. So the tasks decide, unless edge nodes are offline. */
+function endedResultOf(state: State, service: Service, rollout: Rollout): ChangeResult {
+  const result = rollout.state === "watching" ? "monitored" : "succeeded";
+  if (rollout.finalMessage !== undefined) return rollout.unhealthyCount === undefined ? result : "failed";
+  const tasks = upToDateTasks(state, service).filter(({ desired }) => desired === "running");
+  const working = tasks.filter((task) => state.taskStatus.get(task.id)?.healthy === true || isCompleted(state, task));
+  const isMixed = runsOutdatedTask(state, service);
+  if (rollout.unhealthyCount !== undefined && (isMixed || working.length < tasks.length)) return "failed";
+  return isMixed || (tasks.length > 0 && working.length === 0) ? "running" : result;
+}
+
+/** Tasks on lost nodes do not count. */
+export function runsOutdatedTask(state: State, service: Service): boolean {
+  const version = currentVersion(state, service);
+  return state.task
+    .values()
+    .filter(({ serviceId, desired }) => serviceId === service.id && desired === "running")
+    .some(
+      (task) =>
+        task.nodeId !== undefined &&
+        !isStoredAsLost(state, task.nodeId) &&
+        !isTaskUpToDate(state, service, version, task),
+    );
 }
 
 function jobResultOf(state: State, service: Service): ChangeResult {
