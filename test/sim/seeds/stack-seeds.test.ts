@@ -9,3 +9,10 @@ test.each(seedBlocks(1, 6))(
     expect(violationsOf(first, last, "stacks")).toEqual([]);
   },
 );
+
+test.each([1_261_379_934, 1_261_379_849])(
+  "a deployment does not succeed while a changed service has no working task, or still an old one (seed %i)",
+  (seed) => {
+    expect(violationsOf(seed, seed, "stacks")).toEqual([]);
+  },
+);

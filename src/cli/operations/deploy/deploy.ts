@@ -81,8 +81,8 @@ export async function deployStack(
   if (flags.dryRun) return servicesBefore;
   // Also wait for the removal of services that are no longer in the file.
   const servicesAfter = await servicesAfterChange(context, stack.name, "the deployment");
-  const inFile = servicesAfter.filter(({ name }) => stack.services.some((spec) => spec.name === name));
-  const withExpectedVersions = inFile.map((service): AwaitedService => {
+  const isInFile = ({ name }: AwaitedService): boolean => stack.services.some((spec) => spec.name === name);
+  const withExpectedVersions = servicesAfter.filter(isInFile).map((service): AwaitedService => {
     // If the deployment did not change a service, the wait also accepts a rollback to the version that the service had
     // before the deployment. Use the plan to decide whether a service was unchanged. The service's current version
     // cannot show that, because a failed update may already have been rolled back.
@@ -94,9 +94,7 @@ export async function deployStack(
     return { ...(before && withAcceptedVersion(before)), ...withExpectedVersion(service), startsNoRun };
   });
   const services = new Map([...servicesBefore, ...withExpectedVersions].map((service) => [service.id, service]));
-  const awaitedServices = [...services.values()].filter(
-    ({ name }) => !isPartial || stack.services.some((spec) => spec.name === name),
-  );
+  const awaitedServices = [...services.values()].filter((service) => !isPartial || isInFile(service));
   // The tasks that start after an import are not monitored. Those of a restart are, so a crash fails the deployment.
   const toRestart = awaitedServices.filter(({ name }) => flags.forceRecreate === true || editedNames.includes(name));
   awaitedServices.push(...(await restartUnchanged(context, plan, toRestart)));
