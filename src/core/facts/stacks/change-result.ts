@@ -55,7 +55,10 @@ function endedResultOf(state: State, service: Service, rollout: Rollout): Change
   const working = tasks.filter((task) => state.taskStatus.get(task.id)?.healthy === true || isCompleted(state, task));
   const isMixed = runsOutdatedTask(state, service);
   if (rollout.unhealthyCount !== undefined && (isMixed || working.length < tasks.length)) return "failed";
-  return isMixed || (tasks.length > 0 && working.length === 0) ? "running" : result;
+  // A service that has lost its node since says nothing against its version.
+  const isStarting =
+    working.length === 0 && tasks.some(({ nodeId }) => nodeId !== undefined && !isStoredAsLost(state, nodeId));
+  return isMixed || isStarting ? "running" : result;
 }
 
 /** Tasks on lost nodes do not count. */

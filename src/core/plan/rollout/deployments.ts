@@ -111,7 +111,9 @@ function withRemoved(history: History, services: readonly Service[], successor?:
 
 /** Returns an awaited service with a task that no node can take now, but could without these services. */
 function findServiceWithoutRoom(view: ClusterView, state: State, leaving: readonly Service[]): Service | undefined {
-  const awaitedIds = new Set(leaving.flatMap((service) => service.leaving?.awaits.map(({ id }) => id) ?? []));
+  // Nothing gives way to a change that has failed.
+  const awaits = leaving.flatMap((service) => service.leaving?.awaits ?? []);
+  const awaitedIds = new Set(awaits.flatMap((one) => (changeResultOf(state, one) === "failed" ? [] : one.id)));
   const tasks = [...state.task.values()].filter(({ desired }) => desired === "running");
   const obstacles = tasks.filter(({ serviceId }) => leaving.some(({ id }) => id === serviceId));
   return tasks
