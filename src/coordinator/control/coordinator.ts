@@ -62,7 +62,11 @@ export type CoordinatorInput = Adapters & {
 /** `isReadyWithRoutes` counts only routes (the network configuration) that the node applied in its latest session. */
 export type ConnectionStatus = { readonly sessionCount: number; readonly isReadyWithRoutes: boolean };
 
-type AppliedRevisions = { readonly bySite: Readonly<Record<string, number>>; readonly byAllNodes: number };
+type AppliedRevisions = {
+  readonly byReadyNodes: Readonly<Record<string, number>>;
+  readonly bySite: Readonly<Record<string, number>>;
+  readonly byAllNodes: number;
+};
 
 export class Coordinator {
   readonly context: ControllerContext;
@@ -317,19 +321,23 @@ export class Coordinator {
 
   /**
    * Returns the newest revision of the routes that every node has applied. `byAllNodes` includes lost nodes;
-   * `bySite` leaves them out, and offline edge nodes too.
+   * `bySite` leaves them out, and offline edge nodes too. `byReadyNodes` also leaves out silent ones, for which held
+   * requests do not wait.
    */
   #appliedRevisions(): AppliedRevisions {
     const world = this.worldOf(this.#input.queue.state);
     const bySite = new Map<string, number>();
+    const byReadyNodes = new Map<string, number>();
     let byAllNodes = Infinity;
     for (const node of world.state.node.values()) {
       const applied = this.#progress.get(node.id)?.routesApplied ?? 0;
       byAllNodes = Math.min(byAllNodes, applied);
       if (isLost(world, node.id) || isOfflineEdgeNode(world, node.id)) continue;
       bySite.set(siteOf(node), Math.min(bySite.get(siteOf(node)) ?? Infinity, applied));
+      if (world.presence.get(node.id) === "ready")
+        byReadyNodes.set(siteOf(node), Math.min(byReadyNodes.get(siteOf(node)) ?? Infinity, applied));
     }
-    return { bySite: Object.fromEntries(bySite), byAllNodes };
+    return { bySite: Object.fromEntries(bySite), byReadyNodes: Object.fromEntries(byReadyNodes), byAllNodes };
   }
 
   #createVotes(): CoordinatorVotes {

@@ -10,6 +10,13 @@ test.each(seedBlocks(1, 6))(
   },
 );
 
+test.each([952_607_112, 952_607_234, 952_607_160, 952_607_162])(
+  "a release does not wait for silent nodes, for room, or for a service that has lost its node (seed %i)",
+  (seed) => {
+    expect(violationsOf(seed, seed, "stacks")).toEqual([]);
+  },
+);
+
 test.each([1_261_379_934, 1_261_379_849])(
   "a deployment does not succeed while a changed service has no working task, or still an old one (seed %i)",
   (seed) => {

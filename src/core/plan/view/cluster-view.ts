@@ -368,6 +368,8 @@ export class ClusterView {
    */
   nodesWithOutdatedRoutes(generation: number, task: Task): readonly string[] {
     this.#hasReadClusterState = true;
+    // No record changes when the wait for connecting nodes ends.
+    if (task.beginsGap === true && (this.#world.connecting?.size ?? 0) > 0) this.#needsRecheck = true;
     return nodesWithOutdatedRoutes(this.#world, generation, [task])
       .filter(
         ({ id }) =>
