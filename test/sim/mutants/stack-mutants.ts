@@ -35,8 +35,8 @@ const MUTANTS: readonly Mutant[] = [
     name: "a stack's rollback succeeds before its tasks are replaced",
     invariant: "R1",
     in: "rolloutResultOf",
-    find: 'if (rollout.state === "completed" || rollout.state === "rolled_back")',
-    replace: 'if (["completed", "rolled_back", "rolling_back"].includes(rollout.state))',
+    find: 'if (rollout.state === "switched") return "monitored";',
+    replace: 'if (rollout.state === "rolling_back") return "succeeded";',
   },
   {
     name: "a stack's rollback returns to a deployment that has failed",
@@ -56,8 +56,8 @@ const MUTANTS: readonly Mutant[] = [
     name: "a stack's leaving service keeps a route that its successor has taken",
     invariant: "R4",
     in: "withheldRoutesOf",
-    find: "return keysOf([...successors.filter((one) => takesRoutes(state, one)), ...newer]);",
-    replace: "return keysOf(newer);",
+    find: "if (newestFirst.length === 0) return new Set();",
+    replace: "if (newestFirst.length === 0 || service.leaving !== undefined) return new Set();",
   },
 ];
 

@@ -26,7 +26,7 @@ export class StackOwner {
   readonly #checks: StackChecks;
   readonly #generator: ReleaseGenerator;
   /** The probability that the owner lets a running deployment go on. */
-  readonly #patience: number;
+  readonly #waitChance: number;
   #release: Release;
   #lastWorking: Release;
 
@@ -36,7 +36,7 @@ export class StackOwner {
     this.#operator = operator;
     this.#checks = checks;
     this.#generator = new ReleaseGenerator(this.#chance, maker);
-    this.#patience = this.#chance.oneOf(0.5, 0.9, 0.97);
+    this.#waitChance = this.#chance.oneOf(0.5, 0.9, 0.97);
     operator.recordsDeployments = this.#chance.happens(0.8);
     this.#release = this.#lastWorking = this.#generator.first();
   }
@@ -45,7 +45,7 @@ export class StackOwner {
   act(): void {
     const chance = this.#chance;
     const newest = deploymentsOf(this.#cluster.state).at(-1);
-    if (newest?.outcome === "running" && chance.happens(this.#patience)) return;
+    if (newest?.outcome === "running" && chance.happens(this.#waitChance)) return;
     const wantsToGoBack = newest?.isRollback === true ? 0.1 : newest?.outcome === "failed" ? 0.45 : 0.25;
     if (chance.happens(wantsToGoBack)) return this.rollBack(chance.happens(0.75));
     if (chance.happens(0.15)) return this.#operator.act(OTHER_COMMANDS);

@@ -84,7 +84,7 @@ export function rollbackStack(stack: string, hasConsent = false): Command<Rollba
     };
     const changed = restoreServices(deploy, goal, deploymentToUndo(history));
     const added = services.filter(({ id }) => !goal.services.some((one) => one.id === id));
-    const dataOwners = hasConsent ? [] : added.filter((service) => hasOwnData(deploy, service, changed));
+    const dataOwners = hasConsent ? [] : added.filter((service) => needsConsentToRemove(deploy, service, changed));
     const needsConsent = [
       ...goal.keptChanges,
       ...dataOwners.map(({ name }) => `remove ${name}, which has data (the data stays)`),
@@ -254,8 +254,8 @@ function requireVersion(state: State, { id, name, version }: GoalService): Servi
   });
 }
 
-/** A service whose data, port or name a returning one needs cannot stay. */
-function hasOwnData(deploy: DeployContext, service: Service, changed: readonly Service[]): boolean {
+/** Whether it has data of its own. A service whose data, port or name a returning one needs cannot stay. */
+function needsConsentToRemove(deploy: DeployContext, service: Service, changed: readonly Service[]): boolean {
   const { state } = deploy;
   const after = stateSoFar(deploy);
   if (service.leaving !== undefined || changed.some((one) => neededFrom(state, after, service, one) !== undefined))
