@@ -43,12 +43,12 @@ test("a stack's page lists its deployments, and rolls back the newest one after 
   await page.getByRole("link", { name: "Deployments" }).click();
   const deployments = page.getByRole("article");
   await expectText(deployments.first(), /in progress.*by owner.*shop_apiv1 → v2image api:3.1 → api:3.2/);
-  await expectText(deployments.last(), /a rollback returns here.*shop_cacheaddedimage redis:7/);
+  await expectText(deployments.last(), /failed: shop_mail.*shop_cacheaddedimage redis:7/);
   await page.getByRole("button", { name: "Roll back" }).click();
   await expectText(page.getByRole("dialog"), "shop_api: version 2 → 1");
   expect((await client("GET /v1/services/{ref}", { ref: "shop_api" })).version).toBe(2);
   await page.getByRole("dialog").getByRole("button", { name: "Roll back" }).click();
-  await expectText(deployments.first(), /rollback to \d.*shop_apiv2 → v1/);
+  await expectText(deployments.first(), /\(rollback\).*shop_apiv2 → v1/);
   expect(await page.getByRole("button", { name: "Roll back" }).count()).toBe(0);
 });
 

@@ -9,6 +9,7 @@ import type { Infer } from "#contract/base/infer.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { IfMatch } from "#core/commands/base/change-set.ts";
 import { truncateAuditEntry, type Command, withAudit } from "#core/commands/base/command.ts";
+import { recordDeployments } from "#core/commands/stacks/record-deployment.ts";
 import { otherStackError } from "#core/model/services/stack-name.ts";
 import type { MutationResult } from "../backend/backend.ts";
 import { confinedRefusalOf, type Refusal } from "./confined-endpoints.ts";
@@ -232,7 +233,8 @@ export function mutate<Result>(
   command: Command<Result>,
   subject?: string,
 ): Promise<MutationResult<Result>> {
-  const withPerson: Command<Result> = (state, context) => command(state, { ...context, person: actor.person });
+  const recorded = recordDeployments(command);
+  const withPerson: Command<Result> = (state, context) => recorded(state, { ...context, person: actor.person });
   return deps.backend.mutate(withAudit(actor.name, action, withPerson, subject));
 }
 

@@ -5,7 +5,6 @@
 import { checkLimits } from "../commands/access/limits.ts";
 import type { Command } from "../commands/base/command.ts";
 import { throwIfInvalid } from "../commands/checks/validation-error.ts";
-import { recordDeployments } from "../commands/stacks/record-deployment.ts";
 import { confinedStacks } from "../facts/access/confined-stacks.ts";
 import { stateAfter } from "../model/draft-state.ts";
 import { disputedNames } from "./disputed-names.ts";
@@ -18,7 +17,7 @@ import { NOTHING_SUPPLIED, withOrigin } from "./token-content.ts";
 export function guarded<Result>(command: Command<Result>): Command<Result> {
   return (before, context) => {
     let supplied = NOTHING_SUPPLIED;
-    const outcome = recordFormerNames(recordDeployments(command))(before, {
+    const outcome = recordFormerNames(command)(before, {
       ...context,
       noteSupplied: (specs) => void (supplied = specs),
     });

@@ -448,10 +448,11 @@ test("an update that begins while nodes are connecting to a new coordinator stil
 
 describe("the history of a stack", () => {
   test("lists each deployment with its outcome, marks the target of a rollback, and omits scaling", async () => {
-    const { deploy, davit } = await shop({ web: { image: "web:1" }, worker: { image: "worker:1" } });
+    const { deploy, davit, history } = await shop({ web: { image: "web:1" }, worker: { image: "worker:1" } });
     await deploy({ web: { image: "web:1", deploy: { replicas: 2 } }, worker: { image: "worker:1" } });
     await davit("service update shop_worker --image worker:2 -d");
     await deploy({ web: { image: "bad" } });
+    expect((await history()).map(({ by }) => by)).toEqual(["socket", "socket", "socket"]);
     expect((await davit("rollout history")).said.split("\n").slice(1, 4)).toEqual([
       expect.stringMatching(/^3 .*failed: web +web v1 → v2 \(back to v1\), worker removed$/),
       expect.stringMatching(/^2 < .*succeeded +worker v1 → v2$/),
