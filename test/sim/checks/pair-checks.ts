@@ -109,7 +109,7 @@ export class PairChecks extends BaseObserver {
       if (problem === undefined) return;
       if (simulation.nowMs - startedMs > REPAIR_MS + ADVICE_MS) return this.#findings.report("P4", problem);
       if (this.#pair.status?.role === "single" || (this.#pair.other.isHalted && this.#pair.status?.role === "primary"))
-        void this.#pair.addStandby();
+        this.#pair.addStandbyUnlessDisputed();
       if (simulation.nowMs < adviceMs) continue;
       adviceMs = simulation.nowMs + ADVICE_MS;
       this.#followAdvice(problem);

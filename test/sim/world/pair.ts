@@ -155,6 +155,12 @@ export class SimPair {
     });
   }
 
+  /** While nodes refuse one of two coordinators, the owner does not overwrite the other one's data. */
+  addStandbyUnlessDisputed(): void {
+    const isRefused = this.#nodes.some(({ id }) => this.current.running?.coordinator.refusalReasonOf(id) !== undefined);
+    if (!(this.wasForced && isRefused && this.other.running !== undefined)) void this.addStandby();
+  }
+
   /** Turns to the other of two coordinators, and runs the commands that its status names. */
   keepOther(): void {
     this.#turnTo(this.other);
