@@ -14,12 +14,16 @@ export type DeadlineRule = {
   readonly find: (running: RunningCoordinator) => ReadonlyMap<string, string>;
 };
 
+/** Regular polls come at random times. Between two of them, a problem could end and begin again unseen. */
+const FOLLOW_UP_MS = 500;
+
 export class DeadlineCheck {
   readonly #findings: ViolationRecorder;
   readonly #cluster: Cluster;
   readonly #rule: DeadlineRule;
   /** When each problem was first seen, by its key and the coordinator's last start and pause. */
   readonly #sinceMs = new Map<string, number>();
+  #hasFollowUp = false;
 
   constructor(findings: ViolationRecorder, cluster: Cluster, rule: DeadlineRule) {
     this.#findings = findings;
@@ -37,6 +41,12 @@ export class DeadlineCheck {
       this.#sinceMs.set(key, sinceMs);
       if (nowMs - sinceMs > this.#rule.withinMs) this.#findings.report(this.#rule.check, sentence);
     }
+    if (found.size === 0 || this.#hasFollowUp) return;
+    this.#hasFollowUp = true;
+    this.#cluster.simulation.scheduler.after(FOLLOW_UP_MS, undefined, () => {
+      this.#hasFollowUp = false;
+      this.poll();
+    });
   }
 
   /** Finds nothing while the coordinator is down, paused, or slowed by a disk or its standby. */
