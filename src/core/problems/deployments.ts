@@ -2,7 +2,7 @@
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { deploymentsByStack, deploymentToReturnTo, servicesOfStack } from "../facts/cluster/deployments.ts";
-import { changeResultOf } from "../facts/stacks/change-result.ts";
+import { awaitedResultOf } from "../facts/stacks/change-result.ts";
 import { describeMixture, openDeploymentOf } from "../facts/stacks/mixture.ts";
 import { rollbackGoalOf } from "../facts/stacks/rollback-goal.ts";
 import type { Service } from "../model/records.ts";
@@ -12,7 +12,7 @@ import { ROLLBACK_WARNING_MS } from "./services.ts";
 
 export function deploymentProblems(state: State, nowMs: number): readonly ClusterProblem[] {
   const isStuck = ({ leaving }: Service): boolean =>
-    leaving?.awaits.some((one) => changeResultOf(state, one) === "failed") === true;
+    leaving?.awaits.some((one) => awaitedResultOf(state, one) === "failed") === true;
   const stuckByStack = Map.groupBy(state.service.values().filter(isStuck), ({ stack }) => stack);
   return [...deploymentsByStack(state)].flatMap(([stack, history]) => {
     const { outcome, number = 0, createdAtMs = 0, failedServices = [] } = openDeploymentOf(state, history) ?? {};

@@ -2,7 +2,7 @@
 
 import type { ProgressView } from "#contract/cluster/system.ts";
 import { deploymentsOf, deploymentToReturnTo } from "#core/facts/cluster/deployments.ts";
-import { changeResultOf } from "#core/facts/stacks/change-result.ts";
+import { awaitedResultOf } from "#core/facts/stacks/change-result.ts";
 import { describeMixture } from "#core/facts/stacks/mixture.ts";
 import type { Service } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
@@ -12,8 +12,8 @@ type ProgressOf = (serviceId: string) => Outcome;
 
 /** A command waits for the removal of a leaving service, unless that needs a user or takes as long as a user has set. */
 export function leavingOutcome(state: State, { leaving }: Service, progressOf: ProgressOf): Outcome {
-  const awaits = (leaving?.awaits ?? []).filter((awaited) => changeResultOf(state, awaited) !== "succeeded");
-  const progress = awaits.map((awaited) => ({ ...progressOf(awaited.id), result: changeResultOf(state, awaited) }));
+  const awaits = (leaving?.awaits ?? []).filter((awaited) => awaitedResultOf(state, awaited) !== "succeeded");
+  const progress = awaits.map((awaited) => ({ ...progressOf(awaited.id), result: awaitedResultOf(state, awaited) }));
   const hasFailed = progress.some(({ done, ok, result }) => result === "failed" || (done && !ok));
   const isOnTrial = progress.some(({ done, state: now }) => done && (now === "trial" || now === "switched"));
   const message = hasFailed
@@ -41,11 +41,11 @@ export function undoneOutcome(
 
 /** For a service that is failing: what its deployment has changed apart from it. */
 export function mixtureField(state: State, stack: string | undefined, name: string): Pick<ProgressView, "deployment"> {
-  const mixture = stack === undefined ? [] : describeMixture(state, stack, [name]);
   if (stack === undefined) return {};
   const history = deploymentsOf(state, stack);
   const newest = history.at(-1);
   if (newest?.isRollback === true || !newest?.services.some((one) => one.name === name && one.isChanged)) return {};
+  const mixture = describeMixture(state, stack, [name]);
   const number = deploymentToReturnTo(history)?.number;
   const isAdded = newest.services.some(
     (one) => one.name === name && one.fromVersion === undefined && !one.undoneBecause,

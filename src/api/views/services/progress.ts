@@ -24,6 +24,7 @@ import {
   isDesiredOrNotTerminated,
   isResizing,
   isDownDuringEngineOutage,
+  PERSISTENT_FAILURE_ATTEMPTS,
   taskName,
 } from "#core/facts/services/tasks.ts";
 import { certificateName } from "#core/model/network/ingress.ts";
@@ -42,9 +43,6 @@ import { certificateState } from "../network/certificate-views.ts";
 import { leavingOutcome, mixtureField, undoneOutcome } from "./deployment-progress.ts";
 import { jobProgress } from "./job-progress.ts";
 import { summarizeService } from "./service-views.ts";
-
-/** After this many failed attempts, a task counts as failing persistently. */
-const PERSISTENT_FAILURE_ATTEMPTS = 3;
 
 type Outcome = Pick<
   ProgressView,

@@ -4,6 +4,7 @@ import { DavitError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import { parseCidr } from "../../base/ip-address.ts";
 import { returnableServices } from "../../facts/cluster/deployments.ts";
+import { quarantineAddress } from "../../facts/stacks/returning-service.ts";
 import { nextServiceAddress } from "../../model/network/subnets.ts";
 import type { Service } from "../../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
@@ -18,9 +19,8 @@ export function needsVirtualAddress({ mode, template, reach }: ServiceSpec): boo
   return !isJobMode(mode) && template.container.networkMode === undefined && reach?.endpointMode !== "dnsrr";
 }
 
-/** Releases a service's address. The address stays reserved until no node routes to it any more. */
-export function releaseAddress(changeSet: ChangeSet, { address }: Service): void {
-  if (address !== undefined) changeSet.addChange({ op: "put", kind: "quarantinedAddress", record: { id: address } });
+export function releaseAddress(changeSet: ChangeSet, service: Service): void {
+  for (const change of quarantineAddress(service)) changeSet.addChange(change);
 }
 
 /** Returns a function that allocates the next free address. That function throws `conflict` if none is left. */

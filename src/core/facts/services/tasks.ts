@@ -253,6 +253,9 @@ export function isExcused({ excusedAttempts }: Task, status: TaskStatus | undefi
   return failures <= excusedAttempts;
 }
 
+/** A task may keep trying for ever. After this many failed attempts, its deployment has failed and no command waits. */
+export const PERSISTENT_FAILURE_ATTEMPTS = 3;
+
 /** Returns the number of failed attempts, excluding those that the host or the engine interrupted. */
 export function failedAttempts(status: TaskStatus | undefined): number {
   if (status === undefined) return 0;

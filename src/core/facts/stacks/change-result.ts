@@ -2,23 +2,20 @@
 // Pure.
 
 import type { VersionRef } from "../../model/deployment.ts";
-import type { Service } from "../../model/records.ts";
+import type { Service, ServiceVersion } from "../../model/records.ts";
 import { isRunSkipped } from "../../model/scale.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
-import type { State } from "../../model/world.ts";
+import { type State, versionKey } from "../../model/world.ts";
 import { isStoredAsLost } from "../nodes/nodes.ts";
 import { findFailedAttempt, servicesAwaiting, upToDateTasks } from "../services/completion.ts";
 import { currentVersion } from "../services/current-version.ts";
 import { deploymentKey, runsOf } from "../services/jobs.ts";
 import { currentRolloutOf, isPausedByFailure } from "../services/rollouts.ts";
-import { failedAttempts, isCompleted, isTaskUpToDate } from "../services/tasks.ts";
+import { failedAttempts, isCompleted, isTaskUpToDate, PERSISTENT_FAILURE_ATTEMPTS } from "../services/tasks.ts";
 
 /** `monitored`: all new tasks are healthy, and a failure would still count. */
 export type ChangeResult = "running" | "monitored" | "succeeded" | "failed";
-
-/** A new service keeps trying. Its deployment has failed after as many attempts as a waiting command allows. */
-const MAX_FIRST_ATTEMPTS = 3;
 
 export function changeResultOf(state: State, { id, version }: VersionRef): ChangeResult {
   const service = state.service.get(id);
@@ -34,6 +31,27 @@ export function changeResultOf(state: State, { id, version }: VersionRef): Chang
   return tasks.every((task) => isCompleted(state, task)) ? result : "running";
 }
 
+/** The result of a change for which a leaving service waits. A later correction counts in its place. */
+export function awaitedResultOf(state: State, awaited: VersionRef): ChangeResult {
+  return changeResultOf(state, mendedVersionOf(state, awaited));
+}
+
+/**
+ * Returns the later version that stands for an awaited one, as after `davit service update`. One that only changes the
+ * settings of the version to which the service had gone back does not, because that code may need what is leaving.
+ */
+function mendedVersionOf(state: State, awaited: VersionRef): VersionRef {
+  const { id } = awaited;
+  const versionOf = (number = 0): ServiceVersion | undefined => state.serviceVersion.get(versionKey(id, number));
+  const current = versionOf(state.service.get(id)?.version);
+  let origin = current;
+  while (origin !== undefined && origin.version > awaited.version) origin = versionOf(origin.replacedVersion);
+  if (current === undefined || origin === undefined) return awaited;
+  const isOldCode =
+    origin.version < awaited.version && origin.spec.template.container.image === current.spec.template.container.image;
+  return isOldCode ? awaited : { id, version: current.version };
+}
+
 function rolloutResultOf(state: State, service: Service, rollout: Rollout): ChangeResult {
   if (isPausedByFailure(rollout))
     return (service.rolloutRequest?.resumes ?? 0) > (rollout.handledRequests?.resumes ?? 0) ? "running" : "failed";
@@ -41,7 +59,7 @@ function rolloutResultOf(state: State, service: Service, rollout: Rollout): Chan
   if (["watching", "completed", "rolled_back"].includes(rollout.state)) return endedResultOf(state, service, rollout);
   const keepsFailing = (id: string): boolean => {
     const status = state.taskStatus.get(id);
-    const isHopeless = status?.exhausted === true || failedAttempts(status) >= MAX_FIRST_ATTEMPTS;
+    const isHopeless = status?.exhausted === true || failedAttempts(status) >= PERSISTENT_FAILURE_ATTEMPTS;
     return isHopeless && status?.healthy !== true && status?.state !== "complete";
   };
   return rollout.fromVersion === undefined && rollout.failedTaskIds.some(keepsFailing) ? "failed" : "running";

@@ -10,7 +10,7 @@ import type { State } from "../../model/world.ts";
 import { servicesOfStack } from "../cluster/deployments.ts";
 import { specOf } from "../services/current-version.ts";
 import { localDataOf } from "../volumes/local-data.ts";
-import { changeResultOf } from "./change-result.ts";
+import { awaitedResultOf } from "./change-result.ts";
 import type { ServiceUse } from "./service-uses.ts";
 
 /** Whether the service works, and is routed, published, named by another service, or seen to listen. */
@@ -84,7 +84,7 @@ export function withheldRoutesOf(state: State, service: Service, leaving: readon
 /** A leaving service gives up its routes when the rest is healthy. What has failed once must also pass its monitor period. */
 function keepsRoutes(state: State, { leaving }: Service): boolean {
   const isHealthy = (awaited: VersionRef): boolean => {
-    const result = changeResultOf(state, awaited);
+    const result = awaitedResultOf(state, awaited);
     return (
       result === "succeeded" || (result === "monitored" && state.rollout.get(awaited.id)?.failedTaskIds.length === 0)
     );

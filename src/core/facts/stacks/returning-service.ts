@@ -79,3 +79,8 @@ export function returningService(
 export function reclaimAddress(state: State, { address = "" }: Service): readonly Change[] {
   return state.quarantinedAddress.has(address) ? [{ op: "delete", kind: "quarantinedAddress", id: address }] : [];
 }
+
+/** The address stays reserved until no node routes to it any more. */
+export function quarantineAddress({ address }: Service): readonly Change[] {
+  return address === undefined ? [] : [{ op: "put", kind: "quarantinedAddress", record: { id: address } }];
+}

@@ -5,14 +5,14 @@ import type { ServiceId } from "../../base/ids.ts";
 import { deploymentsByStack, type History } from "../../facts/cluster/deployments.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { imagesAfterRemoval } from "../../facts/services/rolled-back-images.ts";
-import { changeResultOf } from "../../facts/stacks/change-result.ts";
+import { awaitedResultOf } from "../../facts/stacks/change-result.ts";
 import { currentHistoryOf, historyChanges, withNewest } from "../../facts/stacks/deployment-history.ts";
 import { withLastRecords } from "../../facts/stacks/returning-service.ts";
 import type { VersionRef } from "../../model/deployment.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import { eventOf, standardEvent } from "../../model/events.ts";
-import type { Change, EventDraft, Service, ServiceVersion } from "../../model/records.ts";
-import { type State, versionKey } from "../../model/world.ts";
+import type { Change, EventDraft, Service } from "../../model/records.ts";
+import type { State } from "../../model/world.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
 import { planReturn, removalChanges, type StackChange } from "./return-predecessor.ts";
@@ -59,8 +59,7 @@ function planRemovals(
 ): StackChange | undefined {
   const leaving = services.filter((service) => service.leaving !== undefined);
   if (leaving.length === 0) return undefined;
-  const hasSucceeded = (awaited: VersionRef): boolean =>
-    changeResultOf(state, mendedVersionOf(state, awaited)) === "succeeded";
+  const hasSucceeded = (awaited: VersionRef): boolean => awaitedResultOf(state, awaited) === "succeeded";
   const done = leaving.filter((one) => one.leaving?.awaits.every(hasSucceeded));
   if (done.length > 0)
     return { history: withRemoved(history, done), ...removal(state, done, "the rest of its deployment has succeeded") };
@@ -73,22 +72,6 @@ function planRemovals(
     };
   }
   return undefined;
-}
-
-/**
- * Returns the later version that stands for an awaited one, as after `davit service update`. One that only changes the
- * settings of the version to which the service had gone back does not, because that code may need what is leaving.
- */
-function mendedVersionOf(state: State, awaited: VersionRef): VersionRef {
-  const { id } = awaited;
-  const versionOf = (number = 0): ServiceVersion | undefined => state.serviceVersion.get(versionKey(id, number));
-  const current = versionOf(state.service.get(id)?.version);
-  let origin = current;
-  while (origin !== undefined && origin.version > awaited.version) origin = versionOf(origin.replacedVersion);
-  if (current === undefined || origin === undefined) return awaited;
-  const isOldCode =
-    origin.version < awaited.version && origin.spec.template.container.image === current.spec.template.container.image;
-  return isOldCode ? awaited : { id, version: current.version };
 }
 
 /** The removal is part of the newest deployment, and makes no record of its own. */
@@ -113,7 +96,7 @@ function withRemoved(history: History, services: readonly Service[], successor?:
 function findServiceWithoutRoom(view: ClusterView, state: State, leaving: readonly Service[]): Service | undefined {
   // Nothing gives way to a change that has failed.
   const awaits = leaving.flatMap((service) => service.leaving?.awaits ?? []);
-  const awaitedIds = new Set(awaits.flatMap((one) => (changeResultOf(state, one) === "failed" ? [] : one.id)));
+  const awaitedIds = new Set(awaits.flatMap((one) => (awaitedResultOf(state, one) === "failed" ? [] : one.id)));
   const tasks = [...state.task.values()].filter(({ desired }) => desired === "running");
   const obstacles = tasks.filter(({ serviceId }) => leaving.some(({ id }) => id === serviceId));
   return tasks

@@ -7,7 +7,7 @@ import { specOf } from "../../facts/services/current-version.ts";
 import { withNewest } from "../../facts/stacks/deployment-history.ts";
 import { portsOf } from "../../facts/stacks/leaving-services.ts";
 import { removedNeedOf } from "../../facts/stacks/removed-needs.ts";
-import { reclaimAddress, returningService } from "../../facts/stacks/returning-service.ts";
+import { quarantineAddress, reclaimAddress, returningService } from "../../facts/stacks/returning-service.ts";
 import { versionViolations } from "../../grants/missing-grants.ts";
 import { StackScope } from "../../grants/stack-scope.ts";
 import type { LastRecord, RemovedService } from "../../model/deployment.ts";
@@ -26,10 +26,8 @@ export type StackChange = {
   readonly events: readonly EventDraft[];
 };
 
-export function removalChanges({ id, address }: Service): readonly Change[] {
-  const release: Change[] =
-    address === undefined ? [] : [{ op: "put", kind: "quarantinedAddress", record: { id: address } }];
-  return [{ op: "delete", kind: "service", id }, ...release];
+export function removalChanges(service: Service): readonly Change[] {
+  return [{ op: "delete", kind: "service", id: service.id }, ...quarantineAddress(service)];
 }
 
 export function planReturn(view: ClusterView, state: State, history: History): StackChange | undefined {

@@ -1,6 +1,7 @@
 // Tests that a failed deployment stops, and that one rollback returns the whole stack to the last good one.
 
 import { describe, expect, test } from "vitest";
+import { progressView } from "#api/views/services/progress.ts";
 import { createClient } from "#client/client.ts";
 import { taskAssignment } from "#core/assignments/assignments.ts";
 import { buildIngressSection } from "#core/routes/ingress-routes.ts";
@@ -100,6 +101,15 @@ describe("a service that has left the file", () => {
     expect(running()).toEqual(["api:1", "web:1"]);
     await davit("service update shop_web --image web:2 -d");
     expect(running()).toEqual(["web:2"]);
+  });
+
+  test("waits for an update that corrects the failed service, and is no problem meanwhile", async () => {
+    const { deploy, harness, model, serviceOf } = await shop(FIRST);
+    const progress = () => progressView(model.world(), serviceOf("api").id, false);
+    await deploy({ web: { image: "bad", ...ROUTE } });
+    expect(progress().message).toBe("it still runs, because the deployment has not succeeded");
+    await harness().run("service", "update", "shop_web", "--image", "web:2", "-d");
+    expect(progress()).toMatchObject({ done: false, message: "it serves until the rest has succeeded" });
   });
 
   test("stops at once if it is a worker", async () => {
