@@ -20,6 +20,7 @@ const SUITES = [
     "tutorial",
     "takeover-upgrade",
     "plain-updates",
+    "quick-releases",
     "database-backups",
     "quick-apps",
   ],

@@ -103,6 +103,7 @@ export const PARTS: readonly Part[] = [
     "test/lab/nodes/{edge,edge-outage,faults,init,init-keys,init-logins,new-docker,rate-limit,reboot,replace-host}.*",
     "test/lab/nodes/{slow-login,ssh-changes,ssh-join}.*",
     "test/lab/rollouts/{bad-versions,network-updates,rollouts,update-data,update-failures,whole-deployments}.*",
+    "test/lab/rollouts/like-old-task.*",
     "test/lab/services/{first-deployment,one-writer,service-recovery,slow-starts}.*",
     "test/lab/upgrade/upgrade-{all-data,folders,older}.*",
     "test/lab/volumes/{configuration,data-guards,local-data,node-data,replica-volumes,volume-copies}.*",
@@ -110,6 +111,7 @@ export const PARTS: readonly Part[] = [
   ),
   lab("takeover-upgrade", "long-lab", "test/lab/standby/takeover.*", "test/lab/upgrade/upgrade.*"),
   lab("plain-updates", "long-lab", "test/lab/rollouts/plain-updates.*"),
+  lab("quick-releases", "long-lab", "test/lab/rollouts/quick-releases.*"),
   lab("database-backups", "long-lab", "test/lab/backups/database-backups.*"),
   // Details, and many repetitions.
   lab(
@@ -121,7 +123,7 @@ export const PARTS: readonly Part[] = [
     "test/lab/monitoring/usage.*",
     "test/lab/network/{network-kernel,network-mesh,network-peers,network-sites,network-sleep,pebble}.*",
     "test/lab/nodes/{edge-ipv6,site-outage,small-host,ssh-links}.*",
-    "test/lab/rollouts/{many-updates,network-pools}.*",
+    "test/lab/rollouts/{many-releases,many-updates,network-pools}.*",
     "test/lab/services/{placement,scheduling,task-life}.*",
     "test/lab/standby/standby-space.*",
     "test/lab/upgrade/{host-ties-upgrade,hostname-upgrade,upgrade-backups,upgrade-mounts}.*",

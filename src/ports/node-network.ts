@@ -90,6 +90,8 @@ export interface ConnectionCounter {
    * connections that have just closed. The agent should wait for the counted connections before it stops the container.
    */
   countOpenConnectionsTo(address: string): Promise<number>;
+  /** Counts the clients' connections in the network of this process that have new data, or wait for an answer. */
+  countUsedConnections(pid: number): Promise<number>;
   /**
    * Deletes the kernel's remaining connection entries for this address. Called after the container with that
    * address is removed, so that a client's next packet reaches another endpoint.

@@ -117,6 +117,14 @@ export class AgentWorld {
   /** What every container listens on, such as "any:80". */
   listeners: readonly string[] = [];
   socketTableReads = 0;
+  /** Whether the programs take connections from their queues. */
+  accepts = true;
+  /** The ports to which the agent has connected. */
+  readonly connectedPorts: number[] = [];
+  /** How the programs answer a request of their route; 0 is no answer. */
+  routeStatus = 200;
+  routeRequestCount = 0;
+  hasSignalHandlers = true;
   /** What every program has done so far. */
   work = { cpuMs: 0, readBytes: 0, diskBytes: 0 };
   freeImageBytes = 0;
@@ -169,7 +177,16 @@ export class AgentWorld {
 
   #readSocketTable(): readonly ListeningSocket[] {
     this.socketTableReads += 1;
-    return socketsOf(this.listeners);
+    return socketsOf(this.listeners).map((socket) =>
+      this.accepts || !this.connectedPorts.includes(Number.parseInt(socket.port, 10))
+        ? socket
+        : { ...socket, hasQueue: true },
+    );
+  }
+
+  #answerRoute() {
+    this.routeRequestCount += 1;
+    return { status: this.routeStatus, text: this.routeStatus === 0 ? "no answer" : `status ${this.routeStatus}` };
   }
 
   async start(): Promise<this> {
@@ -191,7 +208,13 @@ export class AgentWorld {
         makeRoom: this.makeRoom,
         freezer: this.freezer,
         probes: { probe: async (target) => this.#probe(target.containerId, target.taskId) },
-        sockets: { listeners: () => this.#readSocketTable(), counters: () => String(this.listeners.length) },
+        sockets: {
+          listeners: () => this.#readSocketTable(),
+          counters: () => String(this.listeners.length),
+          connect: async (_, port) => void this.connectedPorts.push(port),
+        },
+        sendRouteRequest: async () => this.#answerRoute(),
+        lacksSignalHandler: () => !this.hasSignalHandlers,
         isProcessAlive: (pid) => this.engine.withProcess.some((container) => container.pid === pid),
         runningContainerIds: () => new Set(this.engine.withProcess.map(({ id }) => id)),
         readWork: () => this.work,

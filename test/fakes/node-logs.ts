@@ -15,7 +15,7 @@ import type { AgentCore } from "#workers/agent/control/agent-core.ts";
 import { DockerEngine } from "#workers/agent/engine/docker-engine.ts";
 import { listLogs, sendSearchResults } from "#workers/agent/http/log-search.ts";
 import { LogArchive } from "#workers/agent/logs/log-archive.ts";
-import type { ObservedContainer } from "#workers/agent/plan/types.ts";
+import type { ObservedContainer } from "#workers/agent/plan/base/types.ts";
 import { EngineView } from "#workers/agent/tasks/engine-view.ts";
 import { FakeClock } from "./fake-clock.ts";
 import { silentLog } from "./silent-log.ts";

@@ -35,7 +35,7 @@ import { isProcessAlive, liveContainers } from "./host/live-containers.ts";
 import { lowerPriority } from "./host/low-priority.ts";
 import { NodeInfoReader } from "./host/node-info.ts";
 import { diskBytes, readBootId, readHostResources } from "./host/proc.ts";
-import { readOwnListeners, readWork } from "./host/process-tree.ts";
+import { lacksSignalHandler, readOwnListeners, readWork } from "./host/process-tree.ts";
 import type { Capacity, HostResources } from "./host/resource-pressure.ts";
 import { createSdNotify, type SdNotify } from "./host/sd-notify.ts";
 import { containerCounters } from "./host/usage.ts";
@@ -78,7 +78,7 @@ import { removeNetwork } from "./network/remove-network.ts";
 import { createAgentDisk, diskReserveOf } from "./os/disk.ts";
 import { runOnHost } from "./os/run-command.ts";
 import { TcpLinks } from "./peers/tcp-links.ts";
-import type { ProbeTarget } from "./plan/types.ts";
+import type { ProbeTarget } from "./plan/base/types.ts";
 import { NodeEngine } from "./program/node-engine.ts";
 import { ensureAgentKey, loadAgentSigner } from "./session/agent-key.ts";
 import { listenForControlStreams } from "./session/control-server.ts";
@@ -88,8 +88,10 @@ import { agentPaths, type AgentPaths, type NodeConfig, readNodeConfig } from "./
 import { assignStateToNode } from "./state/identity.ts";
 import { RoutesStore } from "./state/routes-store.ts";
 import { createCipher, ensureSecretKey } from "./state/secret-key.ts";
+import { connectOnce } from "./tasks/connect-once.ts";
 import { createProbeRunner } from "./tasks/probes.ts";
 import type { ConcurrencyLimits } from "./tasks/reconciler-ports.ts";
+import { sendRouteRequest } from "./tasks/route-requests.ts";
 import { hostPortsOfTasks } from "./tasks/task-ports.ts";
 import { isolatedProbes } from "./trial/isolated-probes.ts";
 import type { TrialPorts } from "./trial/start-service.ts";
@@ -298,7 +300,9 @@ function volumePortsOf({
 }
 
 const PROCESS_READERS = {
-  sockets: { listeners: readListenersOfProcess, counters: readSocketCounters },
+  sockets: { listeners: readListenersOfProcess, counters: readSocketCounters, connect: connectOnce },
+  sendRouteRequest,
+  lacksSignalHandler,
   runningContainerIds: liveContainers,
   isProcessAlive,
   readWork,

@@ -82,7 +82,7 @@ export const X_DAVIT_KEYS: KeyTable = {
   ),
   [`${X_DAVIT_PATH}.drain`]: keyRow(
     "davit",
-    "how long open connections may continue when a task is stopped; default: 30s, maximum: 1h; the last serving task is drained only if this is set",
+    "how long open connections may continue when a task is stopped; default: 30s, or 5s for the last one; maximum: 1h; with 0s, new connections are refused while it is replaced",
     {
       reach: ["drainMs", readDrain],
     },

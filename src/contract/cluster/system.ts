@@ -136,6 +136,10 @@ export const progressSchema = z
      * good deployment, and `rollbackCommand` returns to that.
      */
     deployment: optional(z.object({ mixture: z.array(text), rollbackCommand: optional(text) })),
+    /** Set while a worker is monitored that has not waited for its image's ports: the time that it has skipped. */
+    skippedWaitMs: optional(integer),
+    /** How many connections were still in use when the update stopped the old tasks. Absent if there were none. */
+    cutConnections: optional(integer),
     /** Set if the tasks are as wanted, but no node serves the service's HTTP routes. */
     isUnserved: optional(z.boolean()),
     /** The host names of the service's routes that have no certificate yet. Absent if there are none. */

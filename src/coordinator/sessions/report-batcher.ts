@@ -9,6 +9,7 @@ import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId, TaskId } from "#core/base/ids.ts";
 import { withoutQuotedArguments } from "#core/base/program-name.ts";
 import { withFailureHistory } from "#core/facts/services/crash-loops.ts";
+import { MAX_LISTENING_PORTS } from "#core/facts/services/served-ports.ts";
 import { serviceNameOf, displayStateOf, taskName } from "#core/facts/services/tasks.ts";
 import { CONDITION_NAMES, CONDITION_TEXTS, describeCondition } from "#core/model/nodes/node-conditions.ts";
 import type { Change, EventDraft, NodeStatus, Task, TaskStatus } from "#core/model/records.ts";
@@ -248,6 +249,7 @@ function shortenTexts(status: TaskStatus): TaskStatus {
   return {
     ...status,
     ...(status.imageVolumes !== undefined && { imageVolumes: Object.fromEntries(volumes.slice(0, MAX_IMAGE_VOLUMES)) }),
+    ...(status.listeningPorts !== undefined && { listeningPorts: status.listeningPorts.slice(0, MAX_LISTENING_PORTS) }),
     ...(status.hostname !== undefined && { hostname: truncate(status.hostname) }),
     ...(status.dataCheck?.changedPath !== undefined && {
       dataCheck: { changedPath: truncate(status.dataCheck.changedPath) },

@@ -3,7 +3,6 @@
 
 import type { NodeId } from "../base/ids.ts";
 import { invariant } from "../base/invariant.ts";
-import { optionalField } from "../base/optional-field.ts";
 import { ownValue } from "../base/own-value.ts";
 import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
 import { leaseMsOf } from "../facts/nodes/sites.ts";
@@ -36,6 +35,7 @@ import {
 import { chosenFailureActionOf } from "../model/services/update-policy.ts";
 import { findCluster, type State, versionKey } from "../model/world.ts";
 import { portFieldsOf } from "./readiness-ports.ts";
+import { routeRequestField } from "./route-request.ts";
 import { sentFileFields } from "./sent-files.ts";
 import { fillTemplate, type TemplateValues } from "./templates.ts";
 
@@ -111,8 +111,9 @@ export function taskAssignment(
     isJob: isJobMode(spec.mode),
     settleMs: template.settleMs,
     ...portFieldsOf(state, task, version),
+    ...routeRequestField(state, task, version),
     ...leaseOf(template),
-    ...optionalField("drainMs", drainMsOf(task, spec)),
+    ...drainFieldsOf(task, spec),
     ...((task.startCause === "update" || isSuccessor(state, version)) &&
       chosenFailureActionOf(spec) === undefined && { watchesData: true }),
     ...(version.stable &&
@@ -129,10 +130,19 @@ export function taskAssignment(
 /** Nearly all requests end within this time, and the held ones wait for it. */
 const GAP_DRAIN_MS = 5_000;
 
-/** One open connection of the last task would delay its replacement for all clients. */
-function drainMsOf({ isLastServing, beginsGap }: Task, spec: ServiceSpec): number | undefined {
-  if (!acceptsConnections(spec)) return undefined;
-  return isLastServing ? beginsGap && GAP_DRAIN_MS : (spec.reach?.drainMs ?? DEFAULT_DRAIN_MS);
+/** One open connection of the last task delays its replacement for all clients. The ingress keeps no idle ones. */
+function drainFieldsOf(
+  { isLastServing, beginsGap }: Task,
+  spec: ServiceSpec,
+): Pick<TaskAssignment, "drainMs" | "isLastServing" | "ignoresIdleConnections"> {
+  if (!acceptsConnections(spec)) return {};
+  if (!isLastServing) return { drainMs: spec.reach?.drainMs ?? DEFAULT_DRAIN_MS };
+  if (!beginsGap) return {};
+  return {
+    drainMs: GAP_DRAIN_MS,
+    isLastServing,
+    ...((spec.ingress ?? []).length === 0 && { ignoresIdleConnections: true }),
+  };
 }
 
 function restartPolicyOf({ maxRestarts }: Task, policy: RestartPolicy): RestartPolicy {

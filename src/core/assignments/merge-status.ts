@@ -49,6 +49,10 @@ function hasSameDetails(a: TaskStatus, b: TaskStatus): boolean {
     deepEqual(a.ports, b.ports) &&
     deepEqual(a.imageVolumes, b.imageVolumes) &&
     a.isListening === b.isListening &&
+    deepEqual(a.listeningPorts, b.listeningPorts) &&
+    a.routeAnswer === b.routeAnswer &&
+    a.ignoresStopSignal === b.ignoresStopSignal &&
+    a.cutConnections === b.cutConnections &&
     a.hasSkippedPortWait === b.hasSkippedPortWait &&
     a.outage === b.outage &&
     a.startedAtMs === b.startedAtMs &&

@@ -25,7 +25,10 @@ export function portFieldsOf(
   state: State,
   task: Task,
   version: ServiceVersion,
-): Pick<TaskAssignment, "awaits" | "listenMs" | "isWorker" | "watchedPorts" | "requiredPorts" | "watchesExposedPorts"> {
+): Pick<
+  TaskAssignment,
+  "awaits" | "listenMs" | "expectedPorts" | "watchedPorts" | "requiredPorts" | "watchesExposedPorts"
+> {
   const routed = routedVersionOf(state, task) ?? version;
   const withRoutes = { ...version.spec, ingress: routed.spec.ingress ?? [] };
   const spec = routed.templateHash === version.templateHash ? withRoutes : version.spec;
@@ -38,7 +41,7 @@ export function portFieldsOf(
   return {
     ...(awaits === undefined ? {} : { awaits }),
     ...(awaits !== undefined && isFirstTask && { listenMs: FIRST_LISTEN_MS }),
-    ...(task.isWorker && awaitsOnlyImagePorts(spec) && { isWorker: true }),
+    ...(awaits !== undefined && task.expectedPorts !== undefined && { expectedPorts: task.expectedPorts }),
     ...(watchedPorts.length === 0 ? {} : { watchedPorts }),
     ...(watchedPorts.length === 0 &&
       (chosenOrderOf(spec) === undefined || awaits !== undefined) &&
@@ -71,7 +74,7 @@ export function readinessPortsOf({
 }
 
 /** Whether ports decide readiness, and the specification names none. */
-export function awaitsOnlyImagePorts(spec: ServiceSpec): boolean {
+function awaitsOnlyImagePorts(spec: ServiceSpec): boolean {
   const ports = readinessPortsOf(spec);
   return ports !== undefined && ports.called.length + ports.declared.length === 0;
 }

@@ -71,8 +71,13 @@ export type TaskAssignment = {
   readonly listenMs?: number;
   /** The agent reports whether the task listens on these TCP ports, for as long as it runs. */
   readonly watchedPorts?: readonly number[];
-  /** `awaits` applies only after the task has listened in an earlier attempt. */
-  readonly isWorker?: true;
+  /**
+   * With `awaits`: the task must also listen on these ports, in place of those that its image exposes, and must have
+   * accepted a connection.
+   */
+  readonly expectedPorts?: readonly number[];
+  /** The agent sends this request to the task, and reports `routeAnswer`. */
+  readonly routeRequest?: RouteRequest;
   /** The agent reports `isListening`. */
   readonly watchesExposedPorts?: true;
   /** The agent reports `dataCheck`. */
@@ -91,6 +96,10 @@ export type TaskAssignment = {
    * no wait.
    */
   readonly drainMs?: number;
+  /** Connections that are not in use do not delay the stop. */
+  readonly ignoresIdleConnections?: true;
+  /** New connections wait while this task stops, so the agent reports `ignoresStopSignal`. */
+  readonly isLastServing?: true;
   /** For a sidecar: the container uses the network of this service's task in the same slot, and not `address`. */
   readonly mainService?: string;
   readonly lastingHostname?: LastingHostname;
@@ -104,6 +113,19 @@ export type TaskAssignment = {
 
 /** The host name of a replica with data. Only the node knows whether the image declares any (`needsImageData`). */
 export type LastingHostname = { readonly name: string; readonly needsImageData?: true };
+
+/**
+ * A GET request as the ingress would pass it on. A `new` task is not ready before it answers, and fails if it keeps
+ * answering with status 500. An `excused` one only waits. The answer of an `old` one is only reported.
+ */
+export type RouteRequest = {
+  readonly role: "old" | "new" | "excused";
+  readonly port: number;
+  readonly path: string;
+  readonly headers: Readonly<Record<string, string>>;
+  /** The route's host name and path, for messages. */
+  readonly address: string;
+};
 
 /** TCP ports inside the container, in ascending order. Either list may be empty. */
 export type ReadinessPorts = {

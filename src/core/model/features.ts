@@ -61,8 +61,6 @@ export const FIRST_PROTOCOL = {
   automaticUpdates: 10,
   /** Agents hold volumes at one moment for a backup. */
   moments: 10,
-  /** Agents report whether a task listens on an exposed port. */
-  listeningReports: 10,
   /** The ingress holds requests while the only task of a route is replaced. */
   heldRequests: 10,
   /** Agents ignore health checks that fail during a pause on another node. */

@@ -383,8 +383,9 @@ export type Task = {
   readonly resize?: { readonly fromVersion: number; readonly atMs: WallMs; readonly failures: number };
   /** For a task that an update created: the `requiredPorts` of its rollout. */
   readonly requiredPorts?: readonly number[];
-  /** The task is not expected to listen on the ports that its image exposes. */
-  readonly isWorker?: true;
+  /** The TCP ports on which the service's earlier tasks listened. Empty for a worker, and absent if that is unknown. */
+  readonly expectedPorts?: readonly number[];
+  readonly routeCheck?: RouteCheck;
   /** For a migration: how often it is restarted. After that it is not replaced, and waits for the next deployment. */
   readonly maxRestarts?: number;
   /** This many of its first attempts do not count if they fail, because a service that it calls was being updated. */
@@ -398,16 +399,21 @@ export type Task = {
    * they have ended.
    */
   readonly startsAfter?: readonly TaskId[];
-  /**
-   * Set if the task is stopping and no other task can serve requests. The task stays in the routes until it has
-   * stopped, and does not wait for open connections.
-   */
+  /** Set if the task is stopping and no other task can serve requests. It stays in the routes until it has stopped. */
   readonly isLastServing?: true;
-  /** Set if the task is stopping, and the ingress holds requests until its replacement is ready. */
+  /** Set if the task is stopping, and requests and connections wait until its replacement is ready. */
   readonly beginsGap?: true;
   /** When `desired` changed from "running" to another state. */
   readonly endedAtMs?: WallMs;
 };
+
+/**
+ * In an update, a new task must answer a request of its route if an old one does. While it `isExcused`, a service that
+ * it may call is starting, and status 500 is no failure.
+ */
+export type RouteCheck =
+  | { readonly role: "old" }
+  | { readonly role: "new"; readonly oldTaskId: TaskId; readonly isExcused?: true };
 
 /** `replica` is a number or, for a global service, the name of a node. */
 export type KeptHostname = { readonly service: string; readonly replica: string; readonly hostname: string };
@@ -445,6 +451,14 @@ export type TaskStatus = {
   readonly ports?: PortReport;
   /** Set once the task listens on an exposed port, if its assignment asks for that. */
   readonly isListening?: true;
+  /** The TCP ports on which clients could reach the task when it was last ready. Absent from agents before 0.6.0. */
+  readonly listeningPorts?: readonly number[];
+  /** The HTTP status of the last request for its `routeCheck`, or 0 if there was no answer. */
+  readonly routeAnswer?: number;
+  /** Set while the stopping task ignores its stop signal, and is not about to be killed. */
+  readonly ignoresStopSignal?: true;
+  /** How many connections were still in use when its time for them had ended. */
+  readonly cutConnections?: number;
   /** Set if the task became ready as a worker, without waiting for the ports that its image exposes. */
   readonly hasSkippedPortWait?: true;
   /** What the task's ended attempts have done to its data. Absent if that is not known. */

@@ -22,7 +22,9 @@ export function describeStep(step: Step, state: State): string {
     case "wait":
       return `${taskNameById(step.taskId, state)} ${step.reason === "" ? "does not wait any more" : `waits: ${step.reason}`}`;
     case "resize":
-      return `change the limits of ${taskNameById(step.taskId, state)} in place, to those of version ${step.version}`;
+    case "excuse":
+    case "routeCheck":
+      return describeTaskEdit(step, taskNameById(step.taskId, state));
     case "keepHostnames":
       return `keep the host names of ${step.names.map(({ service, replica }) => `${service}.${replica}`).join(", ")}`;
     case "pinImageVolumes":
@@ -48,8 +50,6 @@ export function describeStep(step: Step, state: State): string {
       return `weight of ${step.taskIds.map((id) => taskNameById(id, state)).join(", ")}: ${step.weight} from now on`;
     case "rollback":
       return `roll ${step.service.name} back to version ${step.toVersion}: ${step.reason}`;
-    case "excuse":
-      return `attempt ${step.attempts} of ${taskNameById(step.taskId, state)} may fail, because a service that it calls is being updated`;
     case "deployment":
       return step.events.map(({ message }) => message).join("; ") || `record the deployments of ${step.stack}`;
     case "markStable":
@@ -77,6 +77,17 @@ function describeCreation(step: Extract<Step, { kind: "create" }>, state: State)
   const nodeSuffix = task.nodeId === undefined ? "" : ` on ${nodeName(state, task.nodeId)}`;
   const waitSuffix = task.nodeId === undefined ? `; it waits: ${task.waitReason ?? "no node yet"}` : "";
   return `${task.isPrepareOnly === true ? "prepare" : "create"} ${taskName(task, state)} (version ${task.specVersion})${nodeSuffix}: ${step.reason}${waitSuffix}`;
+}
+
+function describeTaskEdit(step: Extract<Step, { kind: "resize" | "excuse" | "routeCheck" }>, name: string): string {
+  switch (step.kind) {
+    case "resize":
+      return `change the limits of ${name} in place, to those of version ${step.version}`;
+    case "excuse":
+      return `attempt ${step.attempts} of ${name} may fail, because a service that it calls is being updated`;
+    case "routeCheck":
+      return `${name} gets ${step.check === undefined ? "no more" : "test"} requests of its route`;
+  }
 }
 
 function describeJobStep(step: Extract<Step, { kind: "job" | "run" | "removeRun" }>, state: State): string {
@@ -172,6 +183,7 @@ function stepToEvent(step: Exclude<Step, { kind: "deployment" }>, state: State):
       };
     }
     case "excuse":
+    case "routeCheck":
     case "job":
     case "removeRun":
     case "progress":

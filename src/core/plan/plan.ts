@@ -14,7 +14,7 @@ import { isJobMode } from "../model/services/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import { planJob } from "./jobs/job.ts";
 import { isBrieflyInterrupted } from "./rollout/by-site.ts";
-import { cancelUnsafeStops } from "./rollout/cancel-stops.ts";
+import { cancelUnsafeStops, keepWorkingTasks } from "./rollout/cancel-stops.ts";
 import { planDeployments } from "./rollout/deployments.ts";
 import { planRollout } from "./rollout/rollout.ts";
 import {
@@ -39,6 +39,7 @@ import {
   pruneSecrets,
   planRemovedService,
 } from "./tasks/prune.ts";
+import { planRouteChecks } from "./tasks/route-checks.ts";
 import { planSlot } from "./tasks/slots.ts";
 import type { Step } from "./tasks/step.ts";
 import { ClusterView, type UpToDateUntil } from "./view/cluster-view.ts";
@@ -186,7 +187,7 @@ function planService(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRunTim
   const stepCountBefore = builder.steps.length;
   const slotSets = slotsOf(builder.view, snapshot);
   const countedSlots = slotSets.currentSlots.filter((slot) => countsForRollout(builder.view, snapshot, slot));
-  if (cancelUnsafeStops(builder, snapshot, countedSlots)) return;
+  if (cancelUnsafeStops(builder, snapshot, countedSlots) || keepWorkingTasks(builder, countedSlots)) return;
   for (const task of tasks) {
     builder.finishDeregistration(task);
     builder.setStopGeneration(task);
@@ -202,6 +203,7 @@ function planService(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRunTim
   for (const slot of slotSets.slots) pruneHistory(builder, slot.ended);
   stopSurplusTasks(builder, snapshot, slotSets);
   planWeights(builder, snapshot);
+  builder.steps.push(...planRouteChecks(builder.view, snapshot));
   // A rollout advances only if nothing else was planned, because new steps become visible only in the next pass.
   if (builder.steps.length === stepCountBefore) planRollout(builder, snapshot, countedSlots, taskSets);
 }

@@ -1,18 +1,49 @@
-// Decides whether the ingress holds a service's requests while it has no ready task. It does so only in a gap that
-// davit has made itself and expects to end: an update, a restart, a rollback or a move. It uses committed records only.
-// Pure.
+// Decides whether requests and connections wait while a service has no ready task. They do so only in a gap that davit
+// has made itself and expects to end: an update, a restart, a rollback or a move. It uses committed records only. Pure.
 
 import { isStoredAsLost } from "../facts/nodes/nodes.ts";
 import { isPausedByFailure } from "../facts/services/rollouts.ts";
+import { listensForConnections } from "../facts/services/served-ports.ts";
 import { hasFailed, hasReleasedResources, hasTerminated } from "../facts/services/tasks.ts";
 import { takesOverRoutes } from "../facts/stacks/same-deployment.ts";
-import type { IngressRoutes } from "../model/network/routes.ts";
-import type { Service, Task } from "../model/records.ts";
+import type { Endpoint, PlannedGap } from "../model/network/routes.ts";
+import type { Service, Task, TaskStatus } from "../model/records.ts";
 import { desiredReplicas } from "../model/scale.ts";
+import type { ServiceSpec } from "../model/services/service-spec.ts";
 import type { State } from "../model/world.ts";
 
+/** Whether clients would wait if the task with this status were the service's last, and stopped for a replacement. */
+export function beginsGapWhenStopped(spec: ServiceSpec, status: TaskStatus | undefined): boolean {
+  const isPublished = spec.template.ports.some(({ protocol, mode }) => protocol === "tcp" && mode !== "host");
+  return (spec.ingress ?? []).length > 0 || (holdsConnections(spec) && (isPublished || listensForConnections(status)));
+}
+
+/** `drain: 0s` is for services whose callers prefer an error to a wait. */
+export function holdsConnections({ reach, template }: ServiceSpec): boolean {
+  return reach?.drainMs !== 0 && template.container.networkMode === undefined;
+}
+
+/**
+ * Returns the gap for TCP connections, which exists only while no task serves. A task that ignores its stop signal goes
+ * on serving until it is killed, which takes longer than many clients wait for a connection.
+ */
+export function connectionGapOf(
+  state: State,
+  service: Service,
+  tasks: readonly Task[],
+  endpoints: readonly Endpoint[],
+): PlannedGap | undefined {
+  const stoppingIds = new Set(
+    tasks.flatMap(({ id, beginsGap }) => (beginsGap && !state.taskStatus.get(id)?.ignoresStopSignal ? id : [])),
+  );
+  const isServed = endpoints.some(
+    ({ taskId, standing, weight }) => standing === "in" && weight > 0 && !stoppingIds.has(taskId),
+  );
+  return isServed ? undefined : plannedGapOf(state, service, tasks);
+}
+
 /** `tasks` are all tasks of the service. */
-export function plannedGapOf(state: State, service: Service, tasks: readonly Task[]): IngressRoutes["gap"] {
+export function plannedGapOf(state: State, service: Service, tasks: readonly Task[]): PlannedGap | undefined {
   if (service.stopped === true || desiredReplicas(service) === 0) return undefined;
   const isOnLostNode = ({ nodeId }: Task): boolean => nodeId !== undefined && isStoredAsLost(state, nodeId);
   const stopping = tasks.filter(

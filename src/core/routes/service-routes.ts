@@ -21,6 +21,9 @@ import {
 } from "../model/services/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { isAbandoned, isEndpoint, endpointStatesOf } from "./endpoint-state.ts";
+import { connectionGapOf, holdsConnections } from "./planned-gap.ts";
+
+type PlacedTask = Task & Pick<Endpoint, "nodeId" | "address">;
 
 const HOST_LABEL = /^[a-zA-Z0-9_-]+$/;
 const DOTTED_HOST = /^[\w-]+(\.[\w-]+)+$/;
@@ -39,18 +42,18 @@ export function serviceSectionKey(serviceId: string): string {
 export function buildServiceSection(
   state: State,
   serviceId: ServiceId,
-  tasks: Iterable<Task>,
+  tasks: readonly Task[],
 ): ServiceRoutes | undefined {
   const service = state.service.get(serviceId);
-  const endpointTasks = [...tasks].filter((task) => isEndpoint(state, task)).sort(bySlot);
+  const endpointTasks = tasks.filter((task) => isEndpoint(state, task)).sort(bySlot);
   const versions = versionsInUse(state, serviceId, service?.version, endpointTasks);
   const [currentVersion] = versions;
   if (currentVersion === undefined || currentVersion.spec.template.container.networkMode !== undefined)
     return undefined;
   const { spec } = currentVersion;
-  const endpointStates = endpointStatesOf(state, endpointTasks, isJobMode(spec.mode));
-  const isServed = endpointStates.includes("in");
-  const excludedByVersion = excludedNetworksOf(state, spec.stack, versions);
+  const endpoints = endpointsOf(state, endpointTasks, spec, versions);
+  const mayHold = service !== undefined && !isJobMode(spec.mode) && holdsConnections(spec);
+  const gap = mayHold ? connectionGapOf(state, service, tasks, endpoints) : undefined;
   return {
     kind: "service",
     serviceId,
@@ -74,11 +77,24 @@ export function buildServiceSection(
       : { waking: spec.scale.ports.filter(isPort) }),
     ...(spec.scale?.sleep === "light" && service?.idleReplicas !== undefined ? { isFrozen: true } : {}),
     ...(spec.reach?.policy === undefined ? {} : { policy: policyRulesOf(state, spec.reach.policy) }),
-    endpoints: endpointTasks.map((task, index) => ({
-      ...endpointOf(task, endpointStates[index] ?? "waiting", excludedByVersion.get(task.specVersion)),
-      ...(isServed && endpointStates[index] === "out" && isAbandoned(state, task) && { isAbandoned: true as const }),
-    })),
+    ...(gap && { gap }),
+    endpoints,
   };
+}
+
+function endpointsOf(
+  state: State,
+  tasks: readonly PlacedTask[],
+  spec: ServiceSpec,
+  versions: readonly ServiceVersion[],
+): readonly Endpoint[] {
+  const endpointStates = endpointStatesOf(state, tasks, isJobMode(spec.mode));
+  const isServed = endpointStates.includes("in");
+  const excludedByVersion = excludedNetworksOf(state, spec.stack, versions);
+  return tasks.map((task, index) => ({
+    ...endpointOf(task, endpointStates[index] ?? "waiting", excludedByVersion.get(task.specVersion)),
+    ...(isServed && endpointStates[index] === "out" && isAbandoned(state, task) && { isAbandoned: true as const }),
+  }));
 }
 
 /** Returns the current version, followed by the other versions that still have tasks. */
@@ -182,7 +198,7 @@ function policyRulesOf(state: State, policy: readonly AllowedCaller[]): readonly
 }
 
 function endpointOf(
-  task: Task & { readonly nodeId: Endpoint["nodeId"]; readonly address: string },
+  task: PlacedTask,
   endpointState: Endpoint["standing"],
   excludedNetworks: readonly string[] = [],
 ): Endpoint {

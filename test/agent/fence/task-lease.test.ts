@@ -96,7 +96,11 @@ describe("the task lease", () => {
 
   test("an expired task lease also stops a task that is draining connections", async () => {
     const world = new AgentWorld();
-    world.connections = { countOpenConnectionsTo: async () => 1, deleteConnections: async () => {} };
+    world.connections = {
+      countOpenConnectionsTo: async () => 1,
+      countUsedConnections: async () => 1,
+      deleteConnections: async () => {},
+    };
     await world.start();
     await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS, drainMs: 600_000 }));
     confirm(world);

@@ -1,8 +1,8 @@
 // Tests that two tasks never use the volume of an image at the same time.
 
 import { expect, test } from "vitest";
+import { firstRun, nextAttempt } from "#workers/agent/plan/base/transitions.ts";
 import { otherWriterReason, withImageVolumes } from "#workers/agent/plan/image-volumes.ts";
-import { firstRun, nextAttempt } from "#workers/agent/plan/transitions.ts";
 import { taskAssignmentOf, taskId } from "../agent-world.ts";
 
 test.each([

@@ -6,9 +6,14 @@ import { describe, expect, test } from "vitest";
 import { stateRank } from "#core/assignments/merge-status.ts";
 import type { TaskId } from "#core/base/ids.ts";
 import type { DesiredState, TaskStatus } from "#core/model/records.ts";
+import { firstRun } from "#workers/agent/plan/base/transitions.ts";
+import {
+  describeOperation,
+  type PlanInput,
+  type ObservedContainer,
+  type TaskRun,
+} from "#workers/agent/plan/base/types.ts";
 import { planAgent } from "#workers/agent/plan/plan-agent.ts";
-import { firstRun } from "#workers/agent/plan/transitions.ts";
-import { describeOperation, type PlanInput, type ObservedContainer, type TaskRun } from "#workers/agent/plan/types.ts";
 import { AgentWorld, CLUSTER_ID, IMAGE, NODE, NODE_ID, taskId, taskAssignmentOf } from "../agent-world.ts";
 
 const NOW_MS = 1_800_000_000_000;
@@ -116,6 +121,8 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
     undisturbedMs: Infinity,
     isProcessAlive: () => true,
     portScanOf: () => undefined,
+    routeAnswerOf: () => undefined,
+    ignoresSignal: () => false,
     describePortOwner: () => undefined,
     bootId: "boot-1",
     nowMs: NOW_MS,

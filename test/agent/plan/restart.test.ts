@@ -3,9 +3,9 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { RestartPolicy } from "#core/model/services/service-spec.ts";
-import { decideRetry, type EndedAttempt, STABLE_RUN_MS, RETRY_DELAY_MIN_MS } from "#workers/agent/plan/restart.ts";
-import { firstRun } from "#workers/agent/plan/transitions.ts";
-import type { TaskRun } from "#workers/agent/plan/types.ts";
+import { decideRetry, type EndedAttempt, STABLE_RUN_MS, RETRY_DELAY_MIN_MS } from "#workers/agent/plan/base/restart.ts";
+import { firstRun } from "#workers/agent/plan/base/transitions.ts";
+import type { TaskRun } from "#workers/agent/plan/base/types.ts";
 import { taskId } from "../agent-world.ts";
 
 const NOW_MS = 1_800_000_000_000;

@@ -3,8 +3,8 @@
 import { expect, test } from "vitest";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { renderCreateBody } from "#workers/agent/engine/create-body.ts";
-import { probeOf } from "#workers/agent/plan/health.ts";
-import { firstRun } from "#workers/agent/plan/transitions.ts";
+import { firstRun } from "#workers/agent/plan/base/transitions.ts";
+import { probeOf } from "#workers/agent/plan/readiness/health.ts";
 import { AgentWorld, taskAssignmentOf, taskId } from "../agent-world.ts";
 
 const MAIN = taskAssignmentOf(1, { serviceName: "shop_vpn", stack: "shop" });

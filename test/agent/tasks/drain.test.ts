@@ -9,6 +9,7 @@ const ADDRESS = taskAssignmentOf(1).address;
 /** Fakes the kernel's count of open connections to an address. */
 class Connections {
   open = 0;
+  used = 0;
   asked = 0;
   readonly forgotten: string[] = [];
   error: string | undefined;
@@ -18,6 +19,11 @@ class Connections {
     this.asked += 1;
     if (this.error !== undefined) throw new Error(this.error);
     return this.open;
+  }
+
+  async countUsedConnections(): Promise<number> {
+    if (this.error !== undefined) throw new Error(this.error);
+    return this.used;
   }
 
   async deleteConnections(address: string): Promise<void> {
@@ -119,5 +125,45 @@ describe("connection draining at task shutdown", () => {
     ended.world.engine.exit(container?.id ?? "", 0);
     await ended.world.clock.advance(100);
     expect(ended.world.core.runs.all.get(taskId(1))?.status.state).toBe("shutdown");
+  });
+});
+
+describe("the stop of a service's last task", () => {
+  const LAST = { drainMs: 5_000, desired: "shutdown", isLastServing: true } as const;
+
+  test("waits only for the connections that are in use, if it has no route", async () => {
+    const { world, connections } = await running();
+    Object.assign(connections, { open: 9, used: 1 });
+    await world.assign(taskAssignmentOf(1, { ...LAST, ignoresIdleConnections: true }));
+    await world.clock.advance(2_000);
+    expect(world.engine.running).toHaveLength(1);
+    connections.used = 0;
+    await world.clock.advance(1_000);
+    expect(world.status(1)?.state).toBe("shutdown");
+    expect(world.status(1)).not.toHaveProperty("cutConnections");
+  });
+
+  test.each([2, 0])("reports %i connections that were still in use at its end", async (used) => {
+    const { world, connections } = await running();
+    Object.assign(connections, { open: 9, used });
+    await world.assign(taskAssignmentOf(1, LAST));
+    await world.clock.advance(5_010);
+    expect([world.status(1)?.state, world.status(1)?.cutConnections ?? 0]).toEqual(["shutdown", used]);
+  });
+
+  test.each([
+    ["ignores its signal", { hasSignalHandlers: false, listeners: ["any:80"] }, true],
+    ["handles its signal", { hasSignalHandlers: true, listeners: ["any:80"] }, undefined],
+    ["has closed its port", { hasSignalHandlers: false, listeners: [] }, undefined],
+  ])("asks for connections until shortly before the kill if the program %s: %j, %s", async (_, program, ignores) => {
+    const { world } = await running();
+    Object.assign(world, program).engine.stubborn.add(taskAssignmentOf(1).container.image);
+    await world.assign(taskAssignmentOf(1, LAST));
+    const reports = [];
+    for (const ms of [500, 200, 7_700, 300]) {
+      await world.clock.advance(ms);
+      reports.push(world.status(1)?.ignoresStopSignal);
+    }
+    expect([reports, world.status(1)?.state]).toEqual([[undefined, ignores, ignores, undefined], "running"]);
   });
 });

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import type { HealthSpec } from "#core/model/services/service-spec.ts";
 import { FakeClock, settle } from "#test/fakes/fake-clock.ts";
-import type { ProbeTarget } from "#workers/agent/plan/types.ts";
+import type { ProbeTarget } from "#workers/agent/plan/base/types.ts";
 import { Prober } from "#workers/agent/tasks/prober.ts";
 import { AgentWorld, taskId, taskAssignmentOf } from "../agent-world.ts";
 

@@ -309,17 +309,18 @@ test("a task reports that it is a server once it listens on an exposed port, eve
 test("a worker does not wait for the ports of its image, until one of its attempts has listened there", async () => {
   const world = await new AgentWorld().start();
   world.engine.declaredPorts.set(taskAssignmentOf(1).container.image, [3000]);
-  const worker = { ...awaitingPorts({ called: [] }), isWorker: true, watchesExposedPorts: true } as const;
+  const worker = { ...awaitingPorts({ called: [] }), expectedPorts: [], watchesExposedPorts: true } as const;
   await world.assign(taskAssignmentOf(1, worker));
   expect(world.status(1)?.healthy).toBeUndefined();
   await world.clock.advance(1_010);
   expect(world.status(1)).toMatchObject({ healthy: true, reason: "" });
   world.listeners = ["any:3000"];
   await world.clock.advance(2_000);
+  expect(world.status(1)?.listeningPorts).toEqual([3000]);
   world.listeners = [];
   world.engine.exit("c1", 1);
   await world.clock.advance(9_000);
-  expect(world.status(1)).toMatchObject({ attempt: 2, reason: "waits until it listens on port 3000, for up to 10 s" });
+  expect(world.status(1)).toMatchObject({ attempt: 2, reason: "waits until it listens on port 3000" });
 });
 
 test("a task whose process has ended does not become ready, however late Docker reports the exit", async () => {
@@ -340,7 +341,7 @@ test.each([
   async (_, ports, hasSkipped, isReadyAgain) => {
     const world = await new AgentWorld().start();
     world.engine.declaredPorts.set(taskAssignmentOf(1).container.image, ports);
-    await world.assign(taskAssignmentOf(1, { ...awaitingPorts({ called: [] }), isWorker: true }));
+    await world.assign(taskAssignmentOf(1, { ...awaitingPorts({ called: [] }), expectedPorts: [] }));
     await world.clock.advance(1_010);
     expect([world.status(1)?.healthy, world.status(1)?.hasSkippedPortWait]).toEqual([true, hasSkipped]);
     world.engine.exit("c1", 1);

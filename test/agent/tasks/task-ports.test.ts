@@ -1,7 +1,7 @@
 // Tests which of the host's listening ports count as those of tasks.
 
 import { expect, test } from "vitest";
-import type { TaskRun } from "#workers/agent/plan/types.ts";
+import type { TaskRun } from "#workers/agent/plan/base/types.ts";
 import { hostPortsOfTasks } from "#workers/agent/tasks/task-ports.ts";
 import { taskId } from "../agent-world.ts";
 

@@ -60,6 +60,7 @@ class TrialNode {
       sockets: {
         listeners: () => socketsOf(this.isServing ? this.trialListeners : []),
         counters: () => undefined,
+        connect: () => expect.fail("a trial connects to nothing"),
       },
       readResources: () => ({
         memoryBytes: capacity(this.free.memoryBytes),

@@ -73,6 +73,20 @@ test.each([
   },
 );
 
+test("the remedy for a crash loop names the rollback for a day after an update", async () => {
+  const serving = await serveShop(WEB);
+  const crash = async () => {
+    const first = (serving.backend.model.state.taskStatus.get(liveTask(serving).id)?.attempt ?? 0) + 1;
+    for (const attempt of [first, first + 1, first + 2]) report(serving, { ...CRASH, attempt });
+    return (await problemsOf(serving)).find(({ summary }) => summary === "keeps crashing")?.remedy;
+  };
+  await deploy(serving.client, stackOf("shop", [serviceOf("shop", "web", { replicas: 1, image: "web:v2" })]));
+  serving.backend.run(20_000);
+  expect(await crash()).toContain("roll back: davit service rollback shop_web");
+  serving.backend.model.nowMs += DAY_MS;
+  expect(await crash()).not.toContain("rollback");
+});
+
 test("a crash loop is still reported as a problem while a task that has no attempts left is being replaced", async () => {
   const serving = await serveShop(WEB);
   const { model } = serving.backend;

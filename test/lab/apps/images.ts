@@ -29,6 +29,10 @@ const REDIS: Image = {
 const IMAGES: Readonly<Record<string, Image>> = {
   base: { layers: ["php", "redis", "mariadb-client"], command: ["sh"] },
   nginx: { layers: ["nginx"], command: ["nginx", "-g", "daemon off;"], ports: ["80/tcp"] },
+  apache: { layers: ["apache"], command: ["apache2", "-DFOREGROUND"], ports: ["80/tcp"] },
+  python: { layers: ["python"], command: ["python3"] },
+  gunicorn: { layers: ["python"], command: ["gunicorn", "-b", "0.0.0.0:8000", "-w", "2", "app"], ports: ["8000/tcp"] },
+  node: { layers: ["node"], command: ["node"] },
   php: PHP,
   wordpress: { ...PHP, layers: ["php", "wordpress"], entrypoint: ["start-wordpress"], volumes: ["/var/www/html"] },
   mariadb: {

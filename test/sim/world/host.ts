@@ -245,7 +245,9 @@ export class Host implements NetworkMachine {
             this.engine.probe(target.containerId),
           ),
       },
-      sockets: { listeners: () => [], counters: () => undefined },
+      sockets: { listeners: () => [], counters: () => undefined, connect: async () => {} },
+      sendRouteRequest: async () => ({ status: 0, text: "no answer" }),
+      lacksSignalHandler: () => false,
       // Simulated containers have no process IDs.
       isProcessAlive: () => true,
       runningContainerIds: () => new Set(this.engine.running.map(({ id }) => id)),

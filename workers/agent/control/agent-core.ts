@@ -24,7 +24,7 @@ import { preferOwnSite } from "../network/base/site-preference.ts";
 import { type NetworkInput, NetworkStages } from "../network/network-driver.ts";
 import { DataConfirmation, loadSupersededData } from "../peers/data-confirmation.ts";
 import { type PeerDeps, Peers } from "../peers/peers.ts";
-import type { AgentPlan } from "../plan/types.ts";
+import type { AgentPlan } from "../plan/base/types.ts";
 import { AgentSession } from "../session/agent-session.ts";
 import { welcomeClaims } from "../session/check-token.ts";
 import { EpochStore } from "../session/epoch-store.ts";
@@ -49,6 +49,7 @@ import { PortWatcher } from "../tasks/port-watcher.ts";
 import { Prober } from "../tasks/prober.ts";
 import type { AgentIdentity } from "../tasks/reconciler-ports.ts";
 import { Reconciler } from "../tasks/reconciler.ts";
+import { RouteRequests } from "../tasks/route-requests.ts";
 import type { AgentPorts } from "./agent-ports.ts";
 import { AppliedVersions } from "./applied-versions.ts";
 import { ReadyTasks } from "./ready-tasks.ts";
@@ -176,6 +177,7 @@ export class AgentCore implements SharedSessionState {
       runs: this.runs,
       prober,
       portWatcher,
+      routeRequests: new RouteRequests(ports.sendRouteRequest, ports.clock, () => this.#reconciler.wake()),
       pauses: this.pauses,
       configs: this.#configs,
       secrets: this.#secrets,

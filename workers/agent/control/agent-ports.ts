@@ -16,6 +16,7 @@ import type { Cipher } from "../state/secret-store.ts";
 import type { SocketReader } from "../tasks/port-watcher.ts";
 import type { ProbeRunner } from "../tasks/prober.ts";
 import type { ReconcilerPorts } from "../tasks/reconciler-ports.ts";
+import type { SendRouteRequest } from "../tasks/route-requests.ts";
 
 export type AgentPorts = ReconcilerPorts & {
   readonly random: Random;
@@ -28,6 +29,7 @@ export type AgentPorts = ReconcilerPorts & {
   readonly issuerKeys: IssuerKeys;
   readonly probes: ProbeRunner;
   readonly sockets: SocketReader;
+  readonly sendRouteRequest: SendRouteRequest;
   /** Returns the references of the images from the cluster's own image store that Docker has. */
   readonly listStoredImages?: (() => Promise<readonly string[]>) | undefined;
   /** Returns the history of a volume's data on this node, if it has one. */

@@ -1,7 +1,7 @@
 // Tracks which tasks on this node are ready. The set is sent to the other nodes, so that they can stop routing to a
 // task without waiting for the coordinator.
 
-import type { TaskRun } from "../plan/types.ts";
+import type { TaskRun } from "../plan/base/types.ts";
 import type { AssignmentStore } from "../state/assignment-store.ts";
 import type { RunStore } from "../state/run-store.ts";
 

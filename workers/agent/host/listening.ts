@@ -6,8 +6,14 @@ import { parsePort, type HostPortBinding, findConflictingBinding } from "#core/f
 import type { Listener } from "#core/model/records.ts";
 import { tryRead } from "#disk/read-file.ts";
 
-/** `address` is a dotted IPv4 address, "any" for all addresses, or otherwise the kernel's hex notation. */
-export type ListeningSocket = { readonly port: string; readonly address: string; readonly inode: string };
+export type ListeningSocket = {
+  readonly port: string;
+  /** A dotted IPv4 address, "any" for all addresses, or otherwise the kernel's hex notation. */
+  readonly address: string;
+  readonly inode: string;
+  /** Set for TCP while connections wait for the program to accept them. */
+  readonly hasQueue?: true;
+};
 
 const TABLES = [
   { file: "/proc/net/tcp", protocol: "tcp" },
@@ -26,7 +32,8 @@ export function parseListeners(table: string, protocol: "tcp" | "udp"): readonly
     const [address = "", hexPort = ""] = (fields[1] ?? "").split(":");
     if (fields[3] !== LISTEN_STATE[protocol]) continue;
     const port = `${Number.parseInt(hexPort, 16)}/${protocol}`;
-    listeners.push({ port, address: parseAddress(address), inode: fields[9] ?? "" });
+    const hasQueue = protocol === "tcp" && Number.parseInt(fields[4]?.split(":")[1] ?? "0", 16) > 0;
+    listeners.push({ port, address: parseAddress(address), inode: fields[9] ?? "", ...(hasQueue && { hasQueue }) });
   }
   return listeners;
 }
@@ -214,3 +221,14 @@ export function socketInodesOf(pid: string): readonly string[] {
     (name) => /^socket:\[(\d+)\]$/.exec(tryRead(() => readlinkSync(`/proc/${pid}/fd/${name}`)) ?? "")?.[1] ?? [],
   );
 }
+
+/** Returns the ports that clients can reach. They connect to the container's own IPv4 address. */
+export function reachablePorts(sockets: readonly ListeningSocket[]): ReadonlySet<number> {
+  const reachable = sockets.filter(
+    ({ address }) => address === "any" || (address.includes(".") && !isLoopback(address)),
+  );
+  return new Set(reachable.map(({ port }) => Number.parseInt(port, 10)));
+}
+
+/** From here on, Linux chooses ports at random for programs that ask for any, as Java does. The next start gets others. */
+export const FIRST_RANDOM_PORT = 32_768;

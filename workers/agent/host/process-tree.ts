@@ -38,6 +38,12 @@ export function readOwnListeners(pid: number): readonly ListeningSocket[] {
   return all.filter(({ inode }) => inodes.has(inode));
 }
 
+/** Whether the process has no handler for the signal. The first process of a container then never gets it. */
+export function lacksSignalHandler(pid: number, signal: number, procDir: string = "/proc"): boolean {
+  const mask = /^SigCgt:\s+([0-9a-f]+)/m.exec(readTextOrEmpty(`${procDir}/${pid}/status`, "latin1"))?.[1];
+  return mask !== undefined && (BigInt(`0x${mask}`) & (1n << BigInt(signal - 1))) === 0n;
+}
+
 function treeOf(pid: number, procDir: string): ReadonlySet<number> {
   const children = Map.groupBy(readdirSync(procDir).map(Number).filter(Number.isInteger), (id) =>
     Number(statFieldsOf(readTextOrEmpty(`${procDir}/${id}/stat`, "latin1"))[PARENT_FIELD_INDEX]),

@@ -8,8 +8,8 @@ import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
 import type { QueryReader } from "#core/protocol/agent-api.ts";
 import { socketControls } from "../engine/exec.ts";
-import { addressOf } from "../plan/shared-network.ts";
-import { isUp } from "../plan/types.ts";
+import { addressOf } from "../plan/base/shared-network.ts";
+import { isUp } from "../plan/base/types.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { serveSession } from "./exec.ts";
 

@@ -7,7 +7,7 @@ import { type QueryReader, UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts"
 import { EXEC_FRAME, encodeExecFrame, type ExecFrame, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
 import type { Clock } from "#ports/clock.ts";
 import { EngineError, type ExecRequest, type ExecSession } from "#ports/container-engine.ts";
-import { isUp } from "../plan/types.ts";
+import { isUp } from "../plan/base/types.ts";
 import { takeTurn } from "../volumes/base/container-turns.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { functionAssignmentOf } from "./logs.ts";

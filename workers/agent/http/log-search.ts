@@ -18,7 +18,7 @@ import type { AgentCore } from "../control/agent-core.ts";
 import { listArchive, logMetadataOf } from "../logs/archive-files.ts";
 import { containerLogSource } from "../logs/container-source.ts";
 import { type SearchJob, startLogHelper } from "../logs/start-helper.ts";
-import type { ObservedContainer } from "../plan/types.ts";
+import type { ObservedContainer } from "../plan/base/types.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { startJsonLines, writeWithBackpressure } from "./logs.ts";
 

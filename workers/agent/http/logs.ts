@@ -12,8 +12,8 @@ import type { AgentLine, QueryReader } from "#core/protocol/agent-api.ts";
 import { EngineError } from "#ports/container-engine.ts";
 import { oomKillLine } from "../logs/container-source.ts";
 import { LogLineSplitter, type LogLine } from "../logs/log-lines.ts";
-import { attemptOf } from "../plan/types.ts";
-import type { ObservedContainer } from "../plan/types.ts";
+import { attemptOf } from "../plan/base/types.ts";
+import type { ObservedContainer } from "../plan/base/types.ts";
 import type { HttpHandlerContext } from "./context.ts";
 
 /** How often to check for the task's next attempt when `follow` is set. */

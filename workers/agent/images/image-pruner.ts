@@ -15,7 +15,7 @@ import { Loop } from "#ports/loop.ts";
 import type { AgentCore } from "../control/agent-core.ts";
 import type { Capacity } from "../host/resource-pressure.ts";
 import type { AgentDisk } from "../os/disk.ts";
-import { isUp, type ObservedContainer } from "../plan/types.ts";
+import { isUp, type ObservedContainer } from "../plan/base/types.ts";
 import { readState } from "../state/read-state.ts";
 
 const IMAGE_USAGE_FILE = "images.json";

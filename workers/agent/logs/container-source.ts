@@ -4,8 +4,8 @@
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
+import type { ObservedContainer } from "../plan/base/types.ts";
 import { exitReason } from "../plan/reasons.ts";
-import type { ObservedContainer } from "../plan/types.ts";
 import type { ContainerLogSource } from "./container-lines.ts";
 import type { LogLine } from "./log-lines.ts";
 

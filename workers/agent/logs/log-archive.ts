@@ -8,7 +8,7 @@ import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "#c
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
-import type { ObservedContainer } from "../plan/types.ts";
+import type { ObservedContainer } from "../plan/base/types.ts";
 import { logMetadataOf } from "./archive-files.ts";
 import { containerLogSource } from "./container-source.ts";
 import { pruneArchive, spaceForLogs } from "./prune.ts";

@@ -4,11 +4,11 @@
 import { CLEAN_EXIT_MESSAGE, CLEAN_EXIT_RESTART_HINT } from "#core/facts/services/restarts.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus } from "#core/model/records.ts";
+import { lostNetworkReason } from "./base/shared-network.ts";
+import { endAttempt } from "./base/transitions.ts";
+import type { PlanInput, ObservedContainer, TaskRun } from "./base/types.ts";
 import { leaseExpiredReason, watchdogKillReason } from "./plan-lease.ts";
 import { exitReason, externalStopReason } from "./reasons.ts";
-import { lostNetworkReason } from "./shared-network.ts";
-import { endAttempt } from "./transitions.ts";
-import type { PlanInput, ObservedContainer, TaskRun } from "./types.ts";
 
 /**
  * The exit codes of a container that Docker or the host has stopped. They include 0, for a container that handles

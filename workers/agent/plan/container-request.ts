@@ -6,9 +6,9 @@ import { hostnameFor } from "#core/facts/volumes/hostnames.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { gatewayOf } from "#core/model/network/subnets.ts";
 import type { ContainerRequest } from "#ports/container-engine.ts";
+import { ADDRESS_LABEL, findMain, MAIN_ADDRESS_LABEL, MAIN_CONTAINER_LABEL } from "./base/shared-network.ts";
+import { BRIDGE, type PlanInput } from "./base/types.ts";
 import { LIMITS_LABEL, limitsKey } from "./resize.ts";
-import { ADDRESS_LABEL, findMain, MAIN_ADDRESS_LABEL, MAIN_CONTAINER_LABEL } from "./shared-network.ts";
-import { BRIDGE, type PlanInput } from "./types.ts";
 
 export const HOSTNAME_LABEL = "davit.hostname";
 

@@ -3,7 +3,7 @@
 
 import { deepEqual } from "#core/base/canonical.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { isUp, type ObservedContainer, type PlanInput, type TaskRun } from "./types.ts";
+import { isUp, type ObservedContainer, type PlanInput, type TaskRun } from "./base/types.ts";
 
 export function withImageVolumes(run: TaskRun, container: ObservedContainer | undefined): TaskRun {
   const imageVolumes = container?.state === "created" ? undefined : container?.imageVolumes;

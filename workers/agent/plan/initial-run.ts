@@ -3,8 +3,8 @@
 
 import type { TaskId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
-import { firstRun, isFinalState, nextAttempt } from "./transitions.ts";
-import { attemptOf, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
+import { firstRun, isFinalState, nextAttempt } from "./base/transitions.ts";
+import { attemptOf, type PlanInput, type ObservedContainer, type TaskRun } from "./base/types.ts";
 
 /**
  * Returns the run record, normally built from the task's newest container. The coordinator's status is used instead in

@@ -5,11 +5,11 @@ import type { TaskFailureCause } from "#contract/base/constants.ts";
 import { startFailureCause } from "#core/facts/services/docker-errors.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { splitDigest } from "#core/model/services/image.ts";
+import { advanceRun, markStartFailed, endAttempt, isFinalState } from "./base/transitions.ts";
+import type { ImageInspection, Operation, Outcome, PlanInput, DescribePortOwner, TaskRun } from "./base/types.ts";
 import { watchdogKillReason } from "./plan-lease.ts";
 import { startFailureReason } from "./reasons.ts";
 import { afterResize } from "./resize.ts";
-import { advanceRun, markStartFailed, endAttempt, isFinalState } from "./transitions.ts";
-import type { ImageInspection, Operation, Outcome, PlanInput, DescribePortOwner, TaskRun } from "./types.ts";
 
 export const NO_SPACE_PATTERN = /no space left on device/i;
 

@@ -2,9 +2,18 @@
 // statuses). Once all operations are done and observed, planning again returns none. Has no side effects.
 
 import { asId, type TaskId } from "#core/base/ids.ts";
+import type {
+  AgentPlan,
+  Operation,
+  PlanInput,
+  PortTarget,
+  ProbeTarget,
+  RouteTarget,
+  ObservedContainer,
+  TaskRun,
+} from "./base/types.ts";
 import { prepareBridge } from "./plan-prepare.ts";
 import { planRemoval, planTask, type TaskPlan } from "./plan-task.ts";
-import type { AgentPlan, Operation, PlanInput, PortTarget, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /**
  * Plans every assigned task, and the removal of this cluster's containers whose task is no longer assigned. In the
@@ -15,6 +24,7 @@ export function planAgent(input: PlanInput): AgentPlan {
   const operations = new Map<string, Operation>();
   const probes: ProbeTarget[] = [];
   const portTargets: PortTarget[] = [];
+  const routeTargets: RouteTarget[] = [];
   const runs: TaskRun[] = [];
   const removedTaskIds: TaskId[] = [];
   const unconvergedTaskIds = new Set<TaskId>();
@@ -31,6 +41,7 @@ export function planAgent(input: PlanInput): AgentPlan {
     if (plan.isRemoved === true) removedTaskIds.push(taskId);
     if (plan.probe !== undefined) probes.push(plan.probe);
     if (plan.portTarget !== undefined) portTargets.push(plan.portTarget);
+    if (plan.routeTarget !== undefined) routeTargets.push(plan.routeTarget);
     if (!plan.isConverged) unconvergedTaskIds.add(taskId);
     addOperations(plan.operations);
     replanAtMs = Math.min(replanAtMs, plan.wakeAtMs ?? Infinity);
@@ -45,6 +56,7 @@ export function planAgent(input: PlanInput): AgentPlan {
     removedTaskIds,
     probes,
     portTargets,
+    routeTargets,
     unconvergedTaskIds,
     operations: [...operations.values()],
     ...(replanAtMs === Infinity ? {} : { replanAtMs }),

@@ -4,7 +4,7 @@
 // effects.
 
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { type Operation, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
+import { type Operation, type PlanInput, type ObservedContainer, type TaskRun } from "./base/types.ts";
 
 /**
  * The delay before connections are first counted. It is for a client that has just looked up the task's own address.
@@ -15,9 +15,12 @@ const IN_FLIGHT_MS = 100;
 /** The maximum interval between counts. If a connection outlives the first counts, it is probably long-lived. */
 const MAX_POLL_INTERVAL_MS = 1_000;
 
+/** The count of the connections that the stop cuts may delay it by this much. */
+const LAST_COUNT_MS = 500;
+
 export type DrainPlan =
-  /** Draining is not needed or has finished. */
-  | { readonly kind: "done" }
+  /** Draining is not needed or has finished. `cutConnections` were still in use at the end of the drain time. */
+  | { readonly kind: "done"; readonly cutConnections?: number }
   | {
       readonly kind: "draining";
       readonly run: TaskRun;
@@ -44,25 +47,31 @@ export function planDrain(
   const endsAtMs = drainStartMs + drainMs;
   const lastCount = input.connections.get(assignment.taskId);
   const firstCountAtMs = drainStartMs + IN_FLIGHT_MS;
-  if (nowMs >= endsAtMs || (lastCount !== undefined && lastCount.open === 0 && lastCount.atMs >= firstCountAtMs))
-    return { kind: "done" };
+  if (lastCount?.open === 0 && lastCount.atMs >= firstCountAtMs) return { kind: "done" };
+  if (nowMs >= endsAtMs + LAST_COUNT_MS) return { kind: "done" };
+  if (lastCount !== undefined && lastCount.atMs >= endsAtMs)
+    return { kind: "done", ...(lastCount.isUsed && { cutConnections: lastCount.open }) };
+  if (nowMs >= endsAtMs && container.pid === undefined) return { kind: "done" };
   const drainingRun = { ...run, drainSinceMs: drainStartMs, status: { ...run.status, reason: drainReason(drainMs) } };
   const nextCountAtMs =
     lastCount === undefined || lastCount.atMs < firstCountAtMs
       ? firstCountAtMs
       : lastCount.atMs + pollIntervalMs(lastCount.atMs - drainStartMs);
   // If the next count is more than the longest interval away, the clock was set back. Count at once in that case.
-  if (nextCountAtMs > nowMs && nextCountAtMs <= nowMs + MAX_POLL_INTERVAL_MS)
+  if (nowMs < endsAtMs && nextCountAtMs > nowMs && nextCountAtMs <= nowMs + MAX_POLL_INTERVAL_MS)
     return { kind: "draining", run: drainingRun, operations: [], wakeAtMs: Math.min(nextCountAtMs, endsAtMs) };
-  const { taskId, address } = assignment;
+  const { taskId, address, ignoresIdleConnections } = assignment;
+  const usedInPid = ignoresIdleConnections === true || nowMs >= endsAtMs ? container.pid : undefined;
   const countOperation: Operation = {
     kind: "countConnections",
     pool: "inspect",
     resourceKey: `drain/${taskId}`,
     taskId,
     address,
+    ...(usedInPid !== undefined && { usedInPid }),
   };
-  return { kind: "draining", run: drainingRun, operations: [countOperation], wakeAtMs: endsAtMs };
+  const wakeAtMs = nowMs < endsAtMs ? endsAtMs : endsAtMs + LAST_COUNT_MS;
+  return { kind: "draining", run: drainingRun, operations: [countOperation], wakeAtMs };
 }
 
 /** The interval between counts grows with the time spent draining. */

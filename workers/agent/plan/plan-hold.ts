@@ -2,7 +2,7 @@
 // effects.
 
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import type { ObservedContainer } from "./types.ts";
+import type { ObservedContainer } from "./base/types.ts";
 
 /**
  * Returns why the task must wait while one of its volumes is on hold, or undefined if it may start. `containers` holds

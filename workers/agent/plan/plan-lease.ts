@@ -3,8 +3,8 @@
 // or is about to expire. A lease is a time-limited permission to run, which the coordinator renews. No side effects.
 
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import { isUp, type Operation, type PlanInput, type ObservedContainer, type TaskRun } from "./base/types.ts";
 import { stopOperation } from "./task-operations.ts";
-import { isUp, type Operation, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 
 /**
  * The minimum remaining lease time for starting a container. Docker is slow, so with less time the container would be

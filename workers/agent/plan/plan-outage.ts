@@ -3,8 +3,8 @@
 // side effects.
 
 import type { TaskStatus } from "#core/model/records.ts";
-import { networkProbeOf } from "./health.ts";
-import type { PlanInput, ProbeTarget, TaskRun, HealthResult } from "./types.ts";
+import type { PlanInput, ProbeTarget, TaskRun, HealthResult } from "./base/types.ts";
+import { networkProbeOf } from "./readiness/health.ts";
 
 export type OutageInput = Pick<PlanInput, "tasks" | "runs" | "healthResults"> & {
   /** Ids of the containers that have a process. */

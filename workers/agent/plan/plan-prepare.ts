@@ -11,9 +11,9 @@ import { isClusterImage } from "#core/model/services/image.ts";
 import type { ConfigMount, Mount } from "#core/model/services/mounts.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 import type { BridgeMismatch } from "../engine/bridge-options.ts";
-import { ADDRESS_LABEL, findMain } from "./shared-network.ts";
+import { ADDRESS_LABEL, findMain } from "./base/shared-network.ts";
+import { BRIDGE, isUp, type Operation, type PlanInput, type TaskRun } from "./base/types.ts";
 import { mayStartNow } from "./start-order.ts";
-import { BRIDGE, isUp, type Operation, type PlanInput, type TaskRun } from "./types.ts";
 import { describeVolumeMismatch } from "./volume-mismatch.ts";
 
 /** The delay before the bridge is inspected again, after a failed inspection or a mismatch. */

@@ -8,10 +8,23 @@ import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 import { MAX_EXPECTED_PAUSE_MS } from "#core/protocol/moment-calls.ts";
+import { isMainShuttingDown, lostNetworkReason } from "./base/shared-network.ts";
+import { advanceRun, markUnhealthy, endAttempt, isFinalState, nextAttempt, withDataCheck } from "./base/transitions.ts";
+import {
+  attemptOf,
+  isUp,
+  type Operation,
+  type PlanInput,
+  type PortTarget,
+  type ProbeTarget,
+  type RouteTarget,
+  type ObservedContainer,
+  type TaskRun,
+  taskResourceKey,
+} from "./base/types.ts";
 import { endAttemptOnExit } from "./container-exit.ts";
 import { containerRequest, HOSTNAME_LABEL } from "./container-request.ts";
-import { probeOf, evaluateHealth, skipsPortWait, withCheckResult } from "./health.ts";
-import { watchFailingStart } from "./hung-start.ts";
+import { planIgnoredSignal } from "./ignored-signal.ts";
 import { otherWriterReason, withImageVolumes } from "./image-volumes.ts";
 import { initialRun } from "./initial-run.ts";
 import { planDrain } from "./plan-drain.ts";
@@ -19,10 +32,12 @@ import { holdWaitReason } from "./plan-hold.ts";
 import { leaseWaitReason, clearLeaseExpiryIfRenewed, leaseExpiresAtMs, planLeaseExpiryStops } from "./plan-lease.ts";
 import { withoutOutage } from "./plan-outage.ts";
 import { planPrepare } from "./plan-prepare.ts";
-import { planPorts } from "./ports.ts";
+import { probeOf, evaluateHealth, withCheckResult } from "./readiness/health.ts";
+import { watchFailingStart } from "./readiness/hung-start.ts";
+import { planReadiness } from "./readiness/plan-readiness.ts";
+import { planRouteRequest } from "./readiness/route-answer.ts";
 import { downloadReasonChange } from "./reasons.ts";
 import { planResize } from "./resize.ts";
-import { isMainShuttingDown, lostNetworkReason } from "./shared-network.ts";
 import { mayStartNow } from "./start-order.ts";
 import {
   readExitInfoOperation,
@@ -31,24 +46,13 @@ import {
   startOperation,
   stopOperation,
 } from "./task-operations.ts";
-import { advanceRun, markUnhealthy, endAttempt, isFinalState, nextAttempt, withDataCheck } from "./transitions.ts";
-import {
-  attemptOf,
-  isUp,
-  type Operation,
-  type PlanInput,
-  type PortTarget,
-  type ProbeTarget,
-  type ObservedContainer,
-  type TaskRun,
-  taskResourceKey,
-} from "./types.ts";
 
 export type TaskPlan = {
   readonly run?: TaskRun;
   readonly operations: readonly Operation[];
   readonly probe?: ProbeTarget;
   readonly portTarget?: PortTarget;
+  readonly routeTarget?: RouteTarget;
   readonly wakeAtMs?: number;
   /** True if the task matches its assignment, or has reported why it cannot. */
   readonly isConverged: boolean;
@@ -93,7 +97,14 @@ function planForDesiredState(
   run: TaskRun | undefined,
   containers: readonly ObservedContainer[],
 ): TaskPlan {
-  if (input.busyResourceKeys.has(taskResourceKey(assignment.taskId))) return { operations: [], isConverged: false };
+  if (input.busyResourceKeys.has(taskResourceKey(assignment.taskId))) {
+    const stopping = containers.find(({ id }) => input.stoppingContainerIds.has(id));
+    return {
+      operations: [],
+      isConverged: false,
+      ...(run && stopping && planIgnoredSignal(input, assignment, run, stopping)),
+    };
+  }
   switch (assignment.desired) {
     case "remove":
       return planRemoval(input, assignment.taskId, run, containers, assignment.container);
@@ -141,16 +152,7 @@ function planShutdown(
 ): TaskPlan {
   const { taskId } = assignment;
   const runningContainer = containers.find(isUp);
-  if (runningContainer !== undefined) {
-    if (isMainShuttingDown(input, assignment, runningContainer)) return { run, operations: [], isConverged: false };
-    const drain = planDrain(input, assignment, run, runningContainer);
-    if (drain.kind === "draining") return { ...drain, isConverged: false };
-    return {
-      run,
-      operations: [stopOperation(taskId, runningContainer, "the task is shutting down", assignment.container)],
-      isConverged: false,
-    };
-  }
+  if (runningContainer !== undefined) return planStop(input, assignment, run, runningContainer);
   const unstartedContainer = containers.find((container) => container.state === "created");
   if (unstartedContainer !== undefined)
     return {
@@ -170,7 +172,11 @@ function planShutdown(
     };
   if (current !== undefined && current.exitInfo === undefined)
     return { run, operations: [readExitInfoOperation(taskId, current)], isConverged: false };
-  const { healthy, ...status } = (current === undefined ? run : withDataCheck(run, undefined)).status;
+  const {
+    healthy,
+    ignoresStopSignal: _ignores,
+    ...status
+  } = (current === undefined ? run : withDataCheck(run, undefined)).status;
   // The output of a task that did not become ready may tell why its update was rolled back.
   const lastOutput = healthy === true ? "" : (current?.exitInfo?.lastOutput ?? "");
   const changes = {
@@ -179,6 +185,21 @@ function planShutdown(
     ...(lastOutput !== "" && { lastOutput }),
   };
   return { run: advanceRun({ ...run, status }, "shutdown", input.nowMs, changes), operations: [], isConverged: true };
+}
+
+function planStop(input: PlanInput, assignment: TaskAssignment, run: TaskRun, container: ObservedContainer): TaskPlan {
+  if (isMainShuttingDown(input, assignment, container)) return { run, operations: [], isConverged: false };
+  // The answer of an old task may still be on its way.
+  const isAsked = assignment.routeRequest?.role === "old" && run.status.routeAnswer === undefined;
+  const { run: asked, routeTarget } = isAsked ? planRouteRequest(input, assignment, run, container) : { run };
+  const drain = planDrain(input, assignment, asked, container);
+  if (drain.kind === "draining") return { ...drain, ...(routeTarget && { routeTarget }), isConverged: false };
+  const { cutConnections = 0 } = drain;
+  return {
+    run: cutConnections === 0 ? asked : { ...asked, status: { ...asked.status, cutConnections } },
+    operations: [stopOperation(assignment.taskId, container, "the task is shutting down", assignment.container)],
+    isConverged: false,
+  };
 }
 
 function planRunning(
@@ -490,33 +511,8 @@ function planHealth(
       isConverged: false,
     };
   }
-  const { readiness, ...portPlan } = planPorts(input, assignment, withCheckResult(run, health), container, health);
-  const planWith = (changes: Partial<TaskStatus>): TaskPlan => ({
-    operations: [],
-    isConverged: true,
-    ...probeOf(assignment, portPlan.run, container),
-    ...portPlan,
-    run: advanceRun(portPlan.run, "running", input.nowMs, changes),
-  });
-  if (readiness.kind === "healthy")
-    return planWith({
-      healthy: true,
-      reason: readiness.warning ?? resizeFailureReason(assignment, run),
-      ...(skipsPortWait(assignment, run, container) && { hasSkippedPortWait: true }),
-    });
-  if (readiness.kind === "notListening") return planWith({ healthy: false, reason: readiness.reason });
-  const plan = planWith(readiness.reason === undefined ? {} : { reason: readiness.reason });
-  return readiness.wakeAtMs === undefined
-    ? plan
-    : { ...plan, wakeAtMs: Math.min(readiness.wakeAtMs, plan.wakeAtMs ?? Infinity) };
-}
-
-/**
- * Returns the status reason for a healthy task. It is empty unless Docker rejected the new resource limits
- * (`unresizedTo` holds their spec version).
- */
-function resizeFailureReason(assignment: TaskAssignment, { status }: TaskRun): string {
-  return status.unresizedTo === assignment.specVersion ? status.reason : "";
+  const plan = planReadiness(input, assignment, withCheckResult(run, health), container, health);
+  return { operations: [], isConverged: true, ...probeOf(assignment, plan.run, container), ...plan };
 }
 
 function currentContainer(run: TaskRun, containers: readonly ObservedContainer[]): ObservedContainer | undefined {

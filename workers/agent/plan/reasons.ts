@@ -5,7 +5,7 @@ import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import { isProgram } from "#core/model/services/program.ts";
 import type { DownloadProgress } from "#ports/container-engine.ts";
-import type { DescribePortOwner, ObservedContainer } from "./types.ts";
+import type { DescribePortOwner, ObservedContainer } from "./base/types.ts";
 
 const SIGNAL_NAMES: Readonly<Record<number, string>> = {
   1: "SIGHUP",

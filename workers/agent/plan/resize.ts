@@ -5,8 +5,8 @@
 import { canonicalJson } from "#core/base/canonical.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { ResourceSpec } from "#core/model/services/service-spec.ts";
-import { advanceRun } from "./transitions.ts";
-import { type Operation, type Outcome, type ObservedContainer, type TaskRun, taskResourceKey } from "./types.ts";
+import { advanceRun } from "./base/transitions.ts";
+import { type Operation, type Outcome, type ObservedContainer, type TaskRun, taskResourceKey } from "./base/types.ts";
 
 /** The label that holds the limits with which a container was created. */
 export const LIMITS_LABEL = "davit.limits";

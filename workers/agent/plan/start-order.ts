@@ -3,7 +3,7 @@
 
 import type { TaskId } from "#core/base/ids.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import type { PlanInput, ObservedContainer } from "./types.ts";
+import type { PlanInput, ObservedContainer } from "./base/types.ts";
 
 /**
  * Returns whether a task may be started. A task with `onlyPrepare` gets a container, but may start only when all the

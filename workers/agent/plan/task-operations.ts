@@ -4,7 +4,7 @@
 import type { TaskId } from "#core/base/ids.ts";
 import { stopTimeoutMs } from "#core/model/functions/function.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
-import { type Operation, type ObservedContainer, taskResourceKey } from "./types.ts";
+import { type Operation, type ObservedContainer, taskResourceKey } from "./base/types.ts";
 
 /**
  * Stops a container with the grace period and hooks of the task's spec. Without a spec, the container's own stop

@@ -7,7 +7,7 @@ import type { TaskId } from "#core/base/ids.ts";
 import { createNameTranslator } from "#core/base/serialized-names.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { AgentDisk } from "../os/disk.ts";
-import type { TaskRun } from "../plan/types.ts";
+import type { TaskRun } from "../plan/base/types.ts";
 import { readState } from "./read-state.ts";
 
 const ATTEMPTS_FILE = "attempts.json";

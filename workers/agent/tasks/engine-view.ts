@@ -13,7 +13,7 @@ import type {
   ImageInspection,
   ObservedContainer,
   VolumeInspection,
-} from "../plan/types.ts";
+} from "../plan/base/types.ts";
 
 /** The number of concurrent inspections during a full refresh. */
 const MAX_PARALLEL_INSPECTIONS = 8;
@@ -143,9 +143,9 @@ export class EngineView {
     if (event.kind !== "container") return false;
     if (event.action === "destroy") return this.#containers.delete(event.containerId);
     const cached = this.#containers.get(event.containerId);
-    // A signal does not change the state, but can later explain why the container exited.
+    // A signal does not change the state, but a program may ignore it, and it can later explain an exit.
     if (cached !== undefined && event.signal !== undefined) this.put({ ...cached, signal: event.signal });
-    if (!STATE_CHANGE_EVENTS.test(event.action)) return false;
+    if (!STATE_CHANGE_EVENTS.test(event.action)) return cached !== undefined && event.signal !== undefined;
     if (event.action === "start" && this.#startsInProgress.has(event.containerId)) {
       this.#startsInProgress.set(event.containerId, true);
       return false;

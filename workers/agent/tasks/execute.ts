@@ -21,7 +21,7 @@ import { findBridgeMismatch } from "../engine/bridge-options.ts";
 import { RESOLV_CONF } from "../engine/create-body.ts";
 import { splitReference } from "../engine/image-reference.ts";
 import { readLastLogLines } from "../engine/run-command.ts";
-import { BRIDGE, type ImageInspection, type Operation, type Outcome } from "../plan/types.ts";
+import { BRIDGE, type ImageInspection, type Operation, type Outcome } from "../plan/base/types.ts";
 import type { ConfigStore } from "../state/config-store.ts";
 import type { SecretStore } from "../state/secret-store.ts";
 import type { EngineView } from "./engine-view.ts";
@@ -130,9 +130,13 @@ type OperationOf<Kind extends Operation["kind"]> = Extract<Operation, { readonly
 
 async function countConnections(
   { connectionCounter }: ExecuteContext,
-  { address }: OperationOf<"countConnections">,
+  { address, usedInPid }: OperationOf<"countConnections">,
 ): Promise<Outcome> {
-  return { ok: true, connections: (await connectionCounter?.countOpenConnectionsTo(address)) ?? 0 };
+  const counting =
+    usedInPid === undefined
+      ? connectionCounter?.countOpenConnectionsTo(address)
+      : connectionCounter?.countUsedConnections(usedInPid);
+  return { ok: true, connections: (await counting) ?? 0 };
 }
 
 async function runBridgeOperation(

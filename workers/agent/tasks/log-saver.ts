@@ -6,7 +6,7 @@ import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts"
 import type { Clock } from "#ports/clock.ts";
 import { EngineError } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
-import type { ObservedContainer } from "../plan/types.ts";
+import type { ObservedContainer } from "../plan/base/types.ts";
 
 /** The longest time that a removal waits. Saving a log of Docker's default maximum, 30 MB, takes a few seconds. */
 export const SAVE_TIMEOUT_MS = 15_000;

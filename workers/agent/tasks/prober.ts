@@ -7,8 +7,8 @@
 import { deepEqual } from "#core/base/canonical.ts";
 import type { HealthSpec } from "#core/model/services/service-spec.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
-import { nextCheckAgeMs } from "../plan/check-times.ts";
-import type { ProbeTarget, HealthResult } from "../plan/types.ts";
+import type { ProbeTarget, HealthResult } from "../plan/base/types.ts";
+import { nextCheckAgeMs } from "../plan/readiness/check-times.ts";
 import type { Pauses } from "./pauses.ts";
 
 /**

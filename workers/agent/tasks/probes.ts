@@ -9,7 +9,7 @@ import type { HealthSpec, ProbeKind, ProbeOf } from "#core/model/services/servic
 import { type Clock, MAX_TIMEOUT_MS } from "#ports/clock.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
 import { describeCommandFailure, MAX_OUTPUT_BYTES, runCommand } from "../engine/run-command.ts";
-import type { ProbeTarget } from "../plan/types.ts";
+import type { ProbeTarget } from "../plan/base/types.ts";
 import type { ProbeResult, ProbeRunner } from "./prober.ts";
 
 /** Creates the runner that executes probes from this node. A result's `output` describes the failure. */

@@ -7,7 +7,7 @@ import type { ContainerEngine } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import type { ConnectionCounter, ContainerNetwork } from "#ports/node-network.ts";
 import type { Watchdog } from "../fence/task-fence.ts";
-import type { DescribePortOwner, PlanInput, Pool } from "../plan/types.ts";
+import type { DescribePortOwner, PlanInput, Pool } from "../plan/base/types.ts";
 import type { DataWatch } from "../volumes/data-watch.ts";
 import type { SentFilesStore } from "../volumes/sent-files/sent-files-store.ts";
 import type { FetchImage, StoredFolders } from "./execute.ts";
@@ -33,6 +33,7 @@ export type ReconcilerPorts = {
   /** Returns the IDs of the containers that have a running process. Works even while Docker is down. */
   readonly runningContainerIds: () => ReadonlySet<string>;
   readonly isProcessAlive: (pid: number) => boolean;
+  readonly lacksSignalHandler: (pid: number, signal: number) => boolean;
   readonly readWork?: PlanInput["readWork"];
   /** Reads the free space on the disk that has the images. */
   readonly readFreeImageBytes?: () => number;

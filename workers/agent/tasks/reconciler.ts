@@ -12,13 +12,9 @@ import type { Timer } from "#ports/clock.ts";
 import type { ContainerRequest } from "#ports/container-engine.ts";
 import type { NetworkState } from "#ports/node-network.ts";
 import type { TaskFence } from "../fence/task-fence.ts";
-import { imageInspectionAfterFailedPull, applyOutcome } from "../plan/outcome.ts";
-import { planAgent } from "../plan/plan-agent.ts";
-import { leaseWaitReason } from "../plan/plan-lease.ts";
-import { planOutage } from "../plan/plan-outage.ts";
-import { mayStartNow } from "../plan/start-order.ts";
 import {
   type AgentPlan,
+  type ConnectionCount,
   describeOperation,
   type Operation,
   type Outcome,
@@ -26,7 +22,12 @@ import {
   type Pool,
   type DescribePortOwner,
   type TaskRun,
-} from "../plan/types.ts";
+} from "../plan/base/types.ts";
+import { imageInspectionAfterFailedPull, applyOutcome } from "../plan/outcome.ts";
+import { planAgent } from "../plan/plan-agent.ts";
+import { leaseWaitReason } from "../plan/plan-lease.ts";
+import { planOutage } from "../plan/plan-outage.ts";
+import { mayStartNow } from "../plan/start-order.ts";
 import type { AssignmentStore } from "../state/assignment-store.ts";
 import type { ConfigStore } from "../state/config-store.ts";
 import type { RunStore } from "../state/run-store.ts";
@@ -39,6 +40,7 @@ import type { Pauses } from "./pauses.ts";
 import type { PortWatcher } from "./port-watcher.ts";
 import type { Prober } from "./prober.ts";
 import type { AgentIdentity, ReconcilerPorts } from "./reconciler-ports.ts";
+import type { RouteRequests } from "./route-requests.ts";
 import { SlowDownloads } from "./slow-downloads.ts";
 import { StatusRecorder } from "./status-recorder.ts";
 
@@ -55,6 +57,7 @@ type ReconcilerParts = {
   readonly runs: RunStore;
   readonly prober: Prober;
   readonly portWatcher: PortWatcher;
+  readonly routeRequests: RouteRequests;
   readonly pauses: Pauses;
   readonly configs: ConfigStore;
   readonly secrets: SecretStore;
@@ -83,7 +86,7 @@ export class Reconciler {
   readonly #operationsByResourceKey = new Map<string, Operation>();
   readonly #runningByPool: Record<Pool, number> = { inspect: 0, change: 0, pull: 0, start: 0, hook: 0, stop: 0 };
   /** The last connection count of each draining task. */
-  readonly #connectionCounts = new Map<TaskId, { readonly open: number; readonly atMs: number }>();
+  readonly #connectionCounts = new Map<TaskId, ConnectionCount>();
   readonly #downloads: SlowDownloads;
   readonly #futilePulls: FutilePulls;
   #isRunning = false;
@@ -167,7 +170,7 @@ export class Reconciler {
   }
 
   #reconcile(): void {
-    const { prober, portWatcher, view } = this.#context;
+    const { prober, portWatcher, routeRequests, view } = this.#context;
     const input = this.#buildPlanInput();
     this.#logSaver?.update(input.node, (id) => view.container(id) !== undefined);
     const plan = planAgent(input);
@@ -175,6 +178,7 @@ export class Reconciler {
     if (plan.removedTaskIds.length > 0) view.forgetUnused([...input.tasks.values()]);
     prober.sync(plan.probes);
     portWatcher.sync(plan.portTargets);
+    routeRequests.sync(plan.routeTargets);
     const deferredOperations = this.#startWithinLimits(plan.operations);
     this.#wakeAt(plan.replanAtMs, input.nowMs);
     this.#context.onPlanned({ ...plan, operations: deferredOperations });
@@ -209,6 +213,9 @@ export class Reconciler {
       isProcessAlive: this.#context.isProcessAlive,
       readWork: this.#context.readWork,
       portScanOf: (target) => this.#context.portWatcher.scanOf(target),
+      routeAnswerOf: (target) => this.#context.routeRequests.answerOf(target),
+      ignoresSignal: (pid, signal) =>
+        this.#context.lacksSignalHandler(pid, signal) && this.#context.portWatcher.listens(pid),
       busyResourceKeys: new Set(this.#operationsByResourceKey.keys()),
       stoppingContainerIds: new Set(
         [...this.#operationsByResourceKey.values()].flatMap((operation) =>
@@ -421,6 +428,7 @@ export class Reconciler {
         this.#connectionCounts.set(operation.taskId, {
           open: outcome.ok ? (outcome.connections ?? 0) : 1,
           atMs: nowMs,
+          ...(outcome.ok && operation.usedInPid !== undefined && { isUsed: true }),
         });
         return;
       case "fetchConfig":

@@ -6,7 +6,7 @@ import type { TaskId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
-import type { TaskRun } from "../plan/types.ts";
+import type { TaskRun } from "../plan/base/types.ts";
 import type { RunStore } from "../state/run-store.ts";
 
 export const WRITE_RETRY_MS = 1_000;

@@ -2,7 +2,7 @@
 // and the coordinator places no task on those. Pure.
 
 import type { TaskId } from "#core/base/ids.ts";
-import { isUp, type ObservedContainer, type TaskRun } from "../plan/types.ts";
+import { isUp, type ObservedContainer, type TaskRun } from "../plan/base/types.ts";
 
 /** Returns ports such as "8080/tcp". Docker opens a container's ports well before it reports that the container runs. */
 export function hostPortsOfTasks(

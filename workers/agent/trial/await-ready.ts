@@ -6,10 +6,10 @@ import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { EngineContainer } from "#ports/container-engine.ts";
 import type { AgentPorts } from "../control/agent-ports.ts";
 import type { ListeningSocket } from "../host/listening.ts";
-import { evaluateHealth, probeOf, withCheckResult } from "../plan/health.ts";
-import { planPorts } from "../plan/ports.ts";
-import { advanceRun, firstRun } from "../plan/transitions.ts";
-import type { ReadinessInput } from "../plan/types.ts";
+import { advanceRun, firstRun } from "../plan/base/transitions.ts";
+import type { ReadinessInput } from "../plan/base/types.ts";
+import { evaluateHealth, probeOf, withCheckResult } from "../plan/readiness/health.ts";
+import { planPorts } from "../plan/readiness/ports.ts";
 import { PortWatcher } from "../tasks/port-watcher.ts";
 import { Prober } from "../tasks/prober.ts";
 import { describeMissingListeners } from "./live-ports.ts";
@@ -35,7 +35,9 @@ export async function awaitReady(ports: ReadinessPorts, wait: Wait): Promise<str
   const { engine, clock } = ports;
   const { task, containerId, limitMs, signal } = wait;
   const deadlineMs = clock.bootMs() + limitMs;
-  using watch = watchReadiness(ports, task);
+  // The task's address is that of the live container, which must get no connection from here.
+  const { expectedPorts: _expectedPorts, ...withoutComparison } = task;
+  using watch = watchReadiness(ports, withoutComparison);
   let unreadyAtMs = clock.bootMs();
   while (clock.bootMs() < unreadyAtMs + STAY_READY_MS) {
     await clock.sleep(POLL_INTERVAL_MS);

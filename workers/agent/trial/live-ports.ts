@@ -2,11 +2,7 @@
 // health check nor a published port, and runs for a long time before its recovery fails. Pure.
 
 import { formatPorts, sortedPorts } from "#core/facts/services/served-ports.ts";
-import { isLoopback, type ListeningSocket } from "../host/listening.ts";
-import { reachablePorts } from "../plan/ports.ts";
-
-/** From here on, Linux chooses ports at random for programs that ask for any. */
-const FIRST_RANDOM_PORT = 32_768;
+import { FIRST_RANDOM_PORT, isLoopback, type ListeningSocket, reachablePorts } from "../host/listening.ts";
 
 /** `declared` are the ports that the image or the Compose file names. */
 export function lastingListeners(

@@ -2,15 +2,17 @@
 // several comes first. Pure.
 
 import type { FailureCause } from "#contract/services/services.ts";
+import { rollbackCommandFor } from "#core/commands/stacks/rollback-stack.ts";
 import { findCrashLoop } from "#core/facts/services/crash-loops.ts";
 import { CLEAN_EXIT_MESSAGE } from "#core/facts/services/restarts.ts";
-import { formatRoundedDuration, progressDeadlineMs } from "#core/facts/services/rollouts.ts";
+import { currentRolloutOf, formatRoundedDuration, progressDeadlineMs } from "#core/facts/services/rollouts.ts";
 import { hasCompletedUnexpectedly, hasTerminated, isOnLostNode, taskName } from "#core/facts/services/tasks.ts";
 import type { Service, Task } from "#core/model/records.ts";
 import { isRunSkipped } from "#core/model/scale.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
-import type { World } from "#core/model/world.ts";
+import type { State, World } from "#core/model/world.ts";
 import type { ClusterUsage } from "#core/place/cluster-usage.ts";
+import { ROLLBACK_WARNING_MS } from "#core/problems/services.ts";
 import { taskView } from "../base/task-views.ts";
 import { dependencyProblem } from "./dependency-problem.ts";
 import { firstTaskProblem } from "./placement-problem.ts";
@@ -86,10 +88,19 @@ function crashLoopProblem(world: World, nowMs: number, summary: ServiceSummary):
   return {
     cause: isUnhealthy ? "health_check" : "exit",
     reason: `${taskName(task, world.state)}: it has failed repeatedly${reason === "" ? "" : `. Last failure: ${reason}`}`,
-    hint: `read the logs (davit service logs ${service.name}), then correct ${correction}`,
+    hint: `read the logs (davit service logs ${service.name}), then correct ${correction}${rollbackHintOf(world.state, service, nowMs)}`,
     taskId: task.id,
     isCrashLoop: true,
   };
+}
+
+/** A crash after the monitor period starts no rollback, although a recent update is its likely cause. */
+function rollbackHintOf(state: State, service: Service, nowMs: number): string {
+  const { fromVersion = service.version, startedAtMs = 0, wasHealthy } = currentRolloutOf(state, service) ?? {};
+  const isRecentUpdate = fromVersion !== service.version && nowMs - startedAtMs < ROLLBACK_WARNING_MS;
+  return isRecentUpdate && wasHealthy === true && !service.isRollback
+    ? `. If its last update is the cause, roll back: ${rollbackCommandFor(state, service)}`
+    : "";
 }
 
 /** Returns a problem if a task that should run has exited, and davit will not restart the task. */

@@ -43,6 +43,7 @@ import { certificateState } from "../network/certificate-views.ts";
 import { leavingOutcome, mixtureField, undoneOutcome } from "./deployment-progress.ts";
 import { jobProgress } from "./job-progress.ts";
 import { summarizeService } from "./service-views.ts";
+import { updateNotesOf } from "./update-notes.ts";
 
 type Outcome = Pick<
   ProgressView,
@@ -127,6 +128,7 @@ function ownProgressView(world: World, serviceId: string, waitMonitor: boolean):
     ...(summary.activeTasks.some((task) => isRetrying(task, state.taskStatus.get(task.id))) && { isRetrying: true }),
     ...failedUpdateOf(world, service, outcome),
     ...missingCertificatesOf(state, summary),
+    ...updateNotesOf(state, service, tasks),
     tasks: views,
   };
 }

@@ -11,6 +11,7 @@ import { applyChanges, copyState, type World } from "#core/model/world.ts";
 import { orderOf } from "#core/plan/rollout/order.ts";
 import { ClusterView } from "#core/plan/view/cluster-view.ts";
 import { slotOf, type ServiceSnapshot } from "#core/plan/view/service-snapshot.ts";
+import { beginsGapWhenStopped } from "#core/routes/planned-gap.ts";
 
 const KILLED_EXIT_CODE = 137;
 
@@ -58,13 +59,14 @@ function firstOrderOf(view: ClusterView, snapshot: ServiceSnapshot): UpdateOrder
     kind,
     reason,
     overrulesFile: (chosenOrderOf(spec, service.isRollback) ?? kind) !== kind,
-    holdsRequests: kind === "stop-first" && serving.length === 1 && (spec.ingress ?? []).length > 0,
+    holdsRequests: kind === "stop-first" && serving.length === 1 && beginsGapWhenStopped(spec, task.status),
   };
 }
 
 /** A container's first process ignores SIGTERM unless it has a handler, and plain Node.js and Python programs have none. */
 function slowStopWarnings({ service, version, tasks }: ServiceSnapshot): readonly string[] {
   const { stopGraceMs, init } = version.spec.template.container;
+  if ((version.spec.ingress ?? []).length === 0) return [];
   const [last] = tasks
     .filter(({ record }) => record.beginsGap)
     .sort((a, b) => b.record.createdAtMs - a.record.createdAtMs);

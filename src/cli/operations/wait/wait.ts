@@ -13,6 +13,7 @@ import { renderError } from "../../render/error.ts";
 import { ProgressPrinter } from "./progress.ts";
 import { RepeatedFailures } from "./repeated-failures.ts";
 import { checkRoutesServed, findFailure, timeoutError } from "./wait-errors.ts";
+import { WatchedUpdates } from "./watched-updates.ts";
 
 /** A service to wait for. Its name is kept for display, even after the service is removed. */
 export type AwaitedService = {
@@ -110,15 +111,22 @@ export async function waitForServices(
 ): Promise<readonly ProgressView[]> {
   if (services.length === 0) return [];
   const printer = new ProgressPrinter(context);
+  const updates = new WatchedUpdates();
   let progress: readonly ProgressView[] = [];
   let end: WaitEnd;
   try {
-    end = await runUntilStopped(context, options.timeoutMs, (signal) =>
-      followProgress(context, services, { ...options, printer }, signal, (views) => (progress = views)),
-    );
+    end = await runUntilStopped(context, options.timeoutMs, async (signal) => {
+      const follow = (): Promise<void> =>
+        followProgress(context, services, { ...options, printer }, signal, (views) => {
+          updates.record(views);
+          progress = views;
+        });
+      await follow();
+      if (await waitForWorkers(context, progress, signal)) await follow();
+    });
     if (end === "timeout") throw timeoutError(options.timeoutMs, printer.failedOutput.removeFrom(progress));
     if (end === "done") {
-      progress = await acceptEarlierRollbacks(context, services, progress);
+      progress = updates.withCrashes(await acceptEarlierRollbacks(context, services, progress));
       const own = progress.filter(
         (view) => !services.some(({ id, startsNoRun }) => id === view.serviceId && startsNoRun),
       );
@@ -132,9 +140,28 @@ export async function waitForServices(
     throw error;
   }
   printer.finish(progress, "");
+  for (const line of updates.describeCuts(progress)) printInfo(context, `warning: ${line}`);
   if (end === "interrupted") reportInterrupted(context, progress);
   else for (const line of nextSteps(progress)) printInfo(context, line);
   return progress;
+}
+
+/**
+ * A worker is ready after a second, but may crash while it loads its code. A user reads that the update is still
+ * monitored, whereas a script has only the exit code. Returns true if it has waited.
+ */
+async function waitForWorkers(
+  context: CliContext,
+  progress: readonly ProgressView[],
+  signal: AbortSignal,
+): Promise<boolean> {
+  const workers = progress.filter(({ skippedWaitMs }) => skippedWaitMs !== undefined);
+  if (context.isTerminal || workers.length === 0 || !progress.every(({ ok }) => ok)) return false;
+  const waitMs = Math.max(...workers.map(({ skippedWaitMs = 0 }) => skippedWaitMs));
+  const names = workers.map(({ service }) => service).join(", ");
+  printInfo(context, `waiting ${waitMs / 1_000} s for an early crash of ${names}`);
+  await delay(context, waitMs, signal);
+  return true;
 }
 
 type WaitEnd = "done" | "interrupted" | "timeout";

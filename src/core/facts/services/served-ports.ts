@@ -6,6 +6,8 @@ import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.t
 
 /** This many published ports in a row are a range. Programs such as FTP servers open these ports only on demand. */
 const MIN_RANGE_PORTS = 5;
+/** A task's status lists at most this many ports, the lowest ones. */
+export const MAX_LISTENING_PORTS = 20;
 /** These runtimes (gVisor, Kata Containers) have a kernel of their own, so the host does not see their sockets. */
 const SANDBOX_RUNTIME = /runsc|gvisor|kata/;
 
@@ -50,4 +52,17 @@ export function sortedPorts(ports: readonly number[]): readonly number[] {
 export function formatPorts(ports: readonly number[]): string {
   const last = ports.at(-1);
   return ports.length < 2 ? `port ${last}` : `ports ${ports.slice(0, -1).join(", ")} and ${last}`;
+}
+
+/** The status with which programs answer when their own code has failed. Other errors may be a maintenance page. */
+export const SERVER_ERROR_STATUS = 500;
+
+/** Whether a task's `routeAnswer` shows that it serves. */
+export function isGoodAnswer(status: number): boolean {
+  return status > 0 && status < SERVER_ERROR_STATUS;
+}
+
+/** Agents before 0.6.0 report only listeners on exposed ports. */
+export function listensForConnections(status: TaskStatus | undefined): boolean {
+  return status?.isListening === true || (status?.listeningPorts?.length ?? 0) > 0;
 }

@@ -12,6 +12,7 @@ import type { TaskTemplate } from "../../model/services/service-spec.ts";
 import { type State, versionKey, type World } from "../../model/world.ts";
 import { engineDownCondition, isLost } from "../nodes/nodes.ts";
 import { legacyTaskFailureCause } from "./legacy-texts.ts";
+import { SERVER_ERROR_STATUS } from "./served-ports.ts";
 
 /** Returns the task template of the task's service version. */
 export function templateOf(state: State, task: Task): TaskTemplate | undefined {
@@ -249,6 +250,8 @@ export function hasReleasedResources(state: State, task: Task): boolean {
 /** Whether all failures of the task are from attempts that do not count, and another attempt follows or runs. */
 export function isExcused({ excusedAttempts }: Task, status: TaskStatus | undefined): boolean {
   if (excusedAttempts === undefined || status === undefined || status.exhausted) return false;
+  // Such a task is not restarted. Its agent counts only the errors after the other service has started.
+  if (status.healthy === false && status.routeAnswer === SERVER_ERROR_STATUS) return false;
   const failures = failedAttempts(status) + Number(status.state === "running" && status.healthy === false);
   return failures <= excusedAttempts;
 }

@@ -1,11 +1,12 @@
 // Answers what the other services of its deployment mean for the change of one service. Pure.
 
 import { routeKey } from "../../model/network/ingress.ts";
-import type { Service, ServiceVersion } from "../../model/records.ts";
+import type { Service, ServiceVersion, TaskStatus } from "../../model/records.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { deploymentOf, deploymentsOf } from "../cluster/deployments.ts";
 import { currentVersion, specOf } from "../services/current-version.ts";
 import { currentRolloutOf } from "../services/rollouts.ts";
+import { listensForConnections, SERVER_ERROR_STATUS } from "../services/served-ports.ts";
 import { failedAttempts, isTaskUpToDate } from "../services/tasks.ts";
 import { usedServiceNames } from "./service-uses.ts";
 
@@ -28,12 +29,15 @@ export function startingServices(state: State): readonly StartingService[] {
           task.desired === "running" && task.nodeId !== undefined && isTaskUpToDate(state, service, version, task),
       )
       .map(({ id }) => state.taskStatus.get(id));
-    if (statuses.length === 0 || statuses.some((status) => status?.healthy === true || failedAttempts(status) > 0))
-      return [];
+    if (statuses.length === 0 || statuses.some(hasStarted)) return [];
     const { ingress = [], template } = version.spec;
-    const hasListened = tasks.some(({ id }) => state.taskStatus.get(id)?.isListening);
+    const hasListened = tasks.some(({ id }) => listensForConnections(state.taskStatus.get(id)));
     return { service, isInternal: hasListened && ingress.length + template.ports.length === 0 };
   });
+}
+
+function hasStarted(status: TaskStatus | undefined): boolean {
+  return status?.healthy === true || failedAttempts(status) > 0 || status?.routeAnswer === SERVER_ERROR_STATUS;
 }
 
 /** Whether the service may call one of the starting services, which the same deployment has changed. */

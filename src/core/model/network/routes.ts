@@ -152,6 +152,11 @@ export type ServiceRoutes = {
   readonly isFrozen?: true;
   /** Restricts which services may call which ports. If absent, every member of its networks may call every port. */
   readonly policy?: readonly PolicyRule[];
+  /**
+   * Set while davit replaces the service's last task: new TCP connections wait if no other task is ready. The stopping
+   * tasks stay endpoints for UDP, and for older agents, which ignore this field.
+   */
+  readonly gap?: PlannedGap;
   /** Sorted by slot, then by id. */
   readonly endpoints: readonly Endpoint[];
 };
@@ -186,13 +191,12 @@ export type IngressRoutes = {
    * then send no health checks to the tasks, and keep no idle connections to them.
    */
   readonly sleepsLightly?: true;
-  /**
-   * Set while davit replaces the service's tasks: requests wait if no task is ready. The stopping tasks get no more
-   * requests, but stay endpoints for the clients that cannot be held.
-   */
-  readonly gap?: { readonly stoppingTaskIds: readonly TaskId[] };
+  /** Set while davit replaces the service's tasks: requests wait if no task is ready. The stopping tasks get none. */
+  readonly gap?: PlannedGap;
   readonly earlierPorts?: readonly EarlierPort[];
 };
+
+export type PlannedGap = { readonly stoppingTaskIds: readonly TaskId[] };
 
 /** The port on which an old task gets the requests of the route with this key, in place of the route's own port. */
 export type EarlierPort = { readonly taskId: TaskId; readonly route: string; readonly port: number };

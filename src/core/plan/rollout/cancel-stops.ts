@@ -1,10 +1,11 @@
-// Keeps a task that an update was about to stop, if the host of another replica turns out to be down. A dead host's
-// tasks count as healthy for some seconds. But a stop first waits until all nodes have removed the task from their
-// routes, and so it outlasts that time. Pure.
+// Keeps a task that an update was about to stop, if its successor has failed or the host of another replica turns out
+// to be down. A dead host's tasks count as healthy for some seconds. But a stop first waits until all nodes have removed
+// the task from their routes, and so it outlasts that time. Pure.
 
 import { resolvedPolicyOf, runsBothVersions } from "../../facts/services/rollouts.ts";
+import { hasFailed } from "../../facts/services/tasks.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
-import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
+import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../view/service-snapshot.ts";
 import { slotProgress, stoppableCount } from "./batch.ts";
 import { isCurrentRollout } from "./task-sets.ts";
 
@@ -31,6 +32,27 @@ export function cancelUnsafeStops(builder: PlanBuilder, snapshot: ServiceSnapsho
       if (successor.record.nodeId === undefined) builder.stopGracefully(successor, reason);
   }
   return true;
+}
+
+/** Gives the traffic back to each old task whose successor was ready and has failed. Returns true if it added a step. */
+export function keepWorkingTasks(builder: PlanBuilder, slots: readonly Slot[]): boolean {
+  const stepCountBefore = builder.steps.length;
+  for (const { active, terminating } of slots) {
+    const task = terminating.find(awaitsStopForUpdate);
+    if (task === undefined || task.record.beginsGap || !builder.view.isResponding(task)) continue;
+    if (active.length === 0 || !active.every(hasFailedAfterStart)) continue;
+    builder.steps.push({
+      kind: "cancelStop",
+      taskId: task.record.id,
+      successorIds: [],
+      reason: "its successor failed",
+    });
+  }
+  return builder.steps.length > stepCountBefore;
+}
+
+function hasFailedAfterStart(task: EvaluatedTask): boolean {
+  return !isNotStarted(task) && !isHealthyOrCompleted(task) && hasFailed(task.status);
 }
 
 /** A terminating task is healthy only until its agent is told to stop it. */

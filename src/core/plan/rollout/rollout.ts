@@ -4,7 +4,7 @@
 import { resolvedPolicyOf } from "../../facts/services/rollouts.ts";
 import type { Rollout, RolloutState, UpdateStatus } from "../../model/services/rollout.ts";
 import { ALL_HEALTHY, describeMonitoring } from "../../model/services/routine-progress.ts";
-import { SKIPPED_PORT_WAIT_MS } from "../../model/services/service-spec.ts";
+import { DEFAULT_DRAIN_MS, DEFAULT_STOP_GRACE_MS, SKIPPED_PORT_WAIT_MS } from "../../model/services/service-spec.ts";
 import type { UpdatePolicy } from "../../model/services/update-policy.ts";
 import { runningMigrationReason } from "../tasks/migrations.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
@@ -24,6 +24,8 @@ import { applyPauseOrResume, startRollout } from "./start-and-pause.ts";
 import { isCurrentRollout, type TaskSets, type SlotProgress } from "./task-sets.ts";
 import { planAfterBlueGreenSwitch, planTrial } from "./trial.ts";
 
+/** The default times for open connections and for the stop signal, and some more. */
+const MAX_WAIT_FOR_OLD_TASKS_MS = DEFAULT_DRAIN_MS + 2 * DEFAULT_STOP_GRACE_MS;
 const REACHED_LATE = "the update reached edge nodes after they came back";
 
 /**
@@ -272,6 +274,11 @@ function finishMonitoring(
 ): void {
   if (!builder.view.isDue((rollout.convergedAtMs ?? rollout.startedAtMs) + monitorPeriodMs(snapshot, rollout, policy)))
     return;
+  // A command waits for the old tasks to stop, and a crash in that time must fail its update.
+  const isOldTaskStopping = snapshot.tasks.some(
+    (task) => task.isTerminating && !task.isCurrent && !task.isOnLostNode && builder.view.isResponding(task),
+  );
+  if (isOldTaskStopping && !builder.view.isDue((rollout.convergedAtMs ?? 0) + MAX_WAIT_FOR_OLD_TASKS_MS)) return;
   complete(builder, snapshot, rollout, "completed", "the new version is stable");
 }
 

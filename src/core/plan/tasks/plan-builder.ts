@@ -8,14 +8,16 @@ import type { Service, ServiceVersion, StartCause, StopCause, Task } from "../..
 import type { Rollout } from "../../model/services/rollout.ts";
 import type { Allocation, Placement } from "../../place/place.ts";
 import { placementRequest } from "../../place/placement-request.ts";
+import { beginsGapWhenStopped } from "../../routes/planned-gap.ts";
 import { makeCurrent, placerOf } from "../../volumes/make-current.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts";
 import { type Wait, waitFields } from "../view/wait.ts";
+import { expectedPortsField } from "./expected-ports.ts";
 import { maxRestartsField } from "./migrations.ts";
 import { requiredPortsField } from "./required-ports.ts";
+import { routeCheckField } from "./route-checks.ts";
 import type { Step, GapFields } from "./step.ts";
-import { workerField } from "./workers.ts";
 
 /**
  * Before a task is stopped, it is removed from the routes. This is the maximum time to wait until all nodes have
@@ -88,7 +90,8 @@ export class PlanBuilder {
 
   #newTask(snapshot: ServiceSnapshot, input: NewTask): Task {
     const { service, taskSet } = snapshot;
-    const { spec } = this.view.requireVersion(service.id, input.version);
+    const version = this.view.requireVersion(service.id, input.version);
+    const { spec } = version;
     return {
       id: this.#newId<"task">(),
       serviceId: service.id,
@@ -103,7 +106,8 @@ export class PlanBuilder {
       volumes: volumeNames(spec.template, input.slot),
       weight: taskSet?.weight ?? 100,
       ...(input.version === service.version ? requiredPortsField(this.view, snapshot) : {}),
-      ...workerField(this.view, snapshot, spec),
+      ...(input.version === service.version ? routeCheckField(snapshot, input.slot) : {}),
+      ...expectedPortsField(this.view, snapshot, version),
       ...maxRestartsField(this.view, snapshot, spec, input.cause),
       ...(input.replaces === undefined ? {} : { replaces: input.replaces }),
       ...(input.boundNodeId === undefined ? {} : { boundNodeId: input.boundNodeId }),
@@ -199,10 +203,9 @@ export class PlanBuilder {
   }
 
   /**
-   * Stops a task whose replacement is waiting for it to stop. If no other task is serving, this task stays in the
-   * routes until it has stopped. Its connections are then not drained, because a single open connection would delay the
-   * replacement for all clients. If the Compose file sets a drain time (`reach.drainMs`), the task is stopped
-   * gracefully instead. If the service has ingress routes, the nodes first begin to hold their requests.
+   * Stops a task whose replacement is waiting for it to stop. If no other task is serving, the nodes first begin to
+   * hold the service's requests and connections, and the task stays in the routes until it has stopped. If the Compose
+   * file sets a drain time (`reach.drainMs`), it leaves the routes as usual.
    */
   stopForReplacement(
     { tasks, version, versionOf }: ServiceSnapshot,
@@ -221,7 +224,7 @@ export class PlanBuilder {
       this.view.volumeLockReason(other.record) === undefined;
     const hasDrainTime = versionOf(record.specVersion)?.spec.reach?.drainMs !== undefined;
     if (isNotRunning || tasks.some(isServing)) return this.stopGracefully(task, reason, cause);
-    if ((version.spec.ingress ?? []).length > 0)
+    if (beginsGapWhenStopped(version.spec, status))
       return this.stopGracefully(task, reason, cause, {
         beginsGap: true,
         ...(!hasDrainTime && { isLastServing: true }),

@@ -126,6 +126,8 @@ export type Step =
     }
   /** Notes how many of a task's first attempts do not count if they fail. */
   | { readonly kind: "excuse"; readonly taskId: TaskId; readonly attempts: number }
+  /** Begins, changes or ends the requests with which an update compares a new task with an old one. */
+  | { readonly kind: "routeCheck"; readonly taskId: TaskId; readonly check: Task["routeCheck"] | undefined }
   /** Saves a stack's deployments, and removes or brings back the services that follow from their outcome. */
   | {
       readonly kind: "deployment";
@@ -183,6 +185,7 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
     case "stop":
     case "resize":
     case "excuse":
+    case "routeCheck":
       return editTask(state, step.taskId, taskEditOf(step));
     case "cancelStop":
       return cancelStop(step, state);
@@ -263,7 +266,9 @@ export type GapFields = Pick<Task, "beginsGap" | "isLastServing">;
 
 type TaskEditStep = Extract<
   Step,
-  { kind: "place" | "start" | "wait" | "deregister" | "stop" | "setStopGeneration" | "resize" | "excuse" }
+  {
+    kind: "place" | "start" | "wait" | "deregister" | "stop" | "setStopGeneration" | "resize" | "excuse" | "routeCheck";
+  }
 >;
 type QuarantineStep = Extract<Step, { kind: "quarantineAddresses" }>;
 
@@ -323,6 +328,8 @@ function taskEditOf(step: TaskEditStep): (task: Task) => Task {
       return (task) => ({ ...task, specVersion: step.version, resize: step.resize });
     case "excuse":
       return (task) => ({ ...task, excusedAttempts: step.attempts });
+    case "routeCheck":
+      return ({ routeCheck: _earlier, ...task }) => ({ ...task, ...(step.check && { routeCheck: step.check }) });
     case "deregister": {
       const deregistration = { startedAtMs: step.atMs, routesGeneration: step.routesGeneration };
       return (task) => ({

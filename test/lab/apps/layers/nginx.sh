@@ -6,7 +6,7 @@ mkdir -p /layer/var/{lib/nginx,log/nginx,www/html}
 write /etc/nginx/nginx.conf <<'END'
 user www-data;
 error_log stderr;
-events {}
+events { worker_connections 1024; }
 http { access_log off; include /etc/nginx/conf.d/*.conf; }
 END
 write /etc/nginx/conf.d/default.conf <<'END'

@@ -1,11 +1,12 @@
 // Deploys notes.ts with a plain Compose file, and visits it through all nodes. No request is ever repeated.
 
-import { request } from "node:https";
+import { request as plainRequest } from "node:http";
+import { request as secureRequest } from "node:https";
 import { join } from "node:path";
 import { isHoldBackend } from "#workers/agent/network/ingress/config/hold.ts";
 import { parseSamples, parseWorkers } from "#workers/agent/network/ingress/parse-runtime.ts";
 import { createProxySocket, MASTER } from "#workers/agent/network/ingress/proxy-socket.ts";
-import type { Cluster } from "../cluster.ts";
+import { type Cluster, waitUntil } from "../cluster.ts";
 import { pushProgram } from "../images/talker-image.ts";
 import type { Lab } from "../lab.ts";
 import { ProjectFolder } from "../project-folder.ts";
@@ -21,10 +22,13 @@ export function pushNotes(lab: Lab, versions = ["v0", "v1", "crashes"]): Promise
 
 export class Site extends ProjectFolder {
   readonly #hasVolume: boolean;
+  readonly #publishedPort: number | undefined;
   #count = 0;
 
-  constructor(cluster: Cluster, name: string, hasVolume: boolean) {
+  /** Without `publishedPort`, requests go to the route. */
+  constructor(cluster: Cluster, name: string, hasVolume: boolean, publishedPort?: number) {
     super(cluster, name);
+    this.#publishedPort = publishedPort;
     this.#hasVolume = hasVolume;
   }
 
@@ -42,7 +46,13 @@ export class Site extends ProjectFolder {
 
   ask(path = "/", { method = "GET", node = "n1" } = {}): Promise<Answer> {
     const [startedMs, servername] = [performance.now(), `${this.name}.test`];
-    const target = { host: this.cluster.lab.ip(node), servername, headers: { host: servername } };
+    const target = {
+      host: this.cluster.lab.ip(node),
+      port: this.#publishedPort,
+      servername,
+      headers: { host: servername },
+    };
+    const request = this.#publishedPort === undefined ? secureRequest : plainRequest;
     return new Promise((resolve) => {
       const end = (answer: Omit<Answer, "tookMs">): void =>
         resolve({ ...answer, tookMs: performance.now() - startedMs });
@@ -59,23 +69,35 @@ export class Site extends ProjectFolder {
     });
   }
 
-  /** Sends requests at a fixed rate while `work` runs. Every second one is a numbered POST. */
-  async visitDuring(work: () => Promise<unknown>, nodes = this.cluster.nodes): Promise<Visits> {
+  /** A first deployment cannot know that a program without an exposed port will listen. */
+  async waitUntilServing(): Promise<void> {
+    const isServed = async (node: string): Promise<boolean> => (await this.ask("/notes", { node })).status === 200;
+    for (const node of this.cluster.nodes) await waitUntil(`${node} serves ${this.name}`, 60_000, () => isServed(node));
+  }
+
+  /**
+   * Sends requests at a fixed rate while `work` runs. Every second one is a numbered POST. `answered` waits for those that
+   * were sent so far.
+   */
+  async visitDuring(
+    work: (answered: () => Promise<unknown>) => Promise<unknown>,
+    nodes = this.cluster.nodes,
+  ): Promise<Visits> {
     const visits: Visits = { count: 0, failures: [], longestMs: 0, posted: [] };
     const visit = async (number: number): Promise<void> => {
       const [node = "", method] = [nodes[Math.floor(number / 2) % nodes.length], number % 2 === 0 ? "GET" : "POST"];
       if (method === "POST") visits.posted.push(number);
-      const { status, tookMs } = await this.ask(method === "POST" ? `/notes/${number}` : "/", { method, node });
+      const { status, tookMs, body } = await this.ask(method === "POST" ? `/notes/${number}` : "/", { method, node });
       visits.count += 1;
       visits.longestMs = Math.max(visits.longestMs, Math.round(tookMs));
       if (status !== 200)
         visits.failures.push(
-          `${new Date().toISOString()} ${method} at ${node}: ${status} after ${Math.round(tookMs)} ms`,
+          `${new Date().toISOString()} ${method} at ${node}: ${status} after ${Math.round(tookMs)} ms: ${body.slice(0, 80)}`,
         );
     };
     const pending: Promise<void>[] = [];
     const timer = setInterval(() => pending.push(visit(this.#count++)), 1_000 / REQUESTS_PER_SECOND);
-    await work().finally(() => clearInterval(timer));
+    await work(() => Promise.all(pending)).finally(() => clearInterval(timer));
     await Promise.all(pending);
     return visits;
   }

@@ -8,7 +8,7 @@ import type { Clock } from "#ports/clock.ts";
 import type { EngineNetwork } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import { MTU_OPTION } from "../../engine/bridge-options.ts";
-import { BRIDGE } from "../../plan/types.ts";
+import { BRIDGE } from "../../plan/base/types.ts";
 import type { BridgePortHost } from "./anti-spoofing.ts";
 
 /**

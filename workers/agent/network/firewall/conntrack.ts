@@ -12,6 +12,7 @@ import type { ServiceId } from "#core/base/ids.ts";
 import { contains, parseCidr } from "#core/base/ip-address.ts";
 import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import type { ConnectionCounter, NetworkView } from "#ports/node-network.ts";
+import { countUsedConnections } from "../../host/used-connections.ts";
 import { type CommandResult, type RunHostCommand, runOrThrow } from "../../os/run-command.ts";
 import { activeEndpoints } from "../base/balance.ts";
 import { ACTIVITY_MARK } from "./names.ts";
@@ -128,6 +129,10 @@ export class Conntrack implements ConnectionCounter {
     if (hasBusyClient(closed)) this.#addressesWithBusyClient.add(address);
     if (closed.length === 0) this.#addressesWithBusyClient.delete(address);
     return open.length + (this.#addressesWithBusyClient.has(address) ? closed.length : 0);
+  }
+
+  countUsedConnections(pid: number): Promise<number> {
+    return countUsedConnections(this.#run, pid);
   }
 
   /**

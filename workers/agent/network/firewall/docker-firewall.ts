@@ -3,7 +3,7 @@
 // Docker's chain that accepts marked packets. Docker's native nftables backend needs no such rule: the bridge's gateway
 // mode lets the traffic through. This module has no side effects; linux-host.ts reads the host's rules.
 
-import { BRIDGE } from "../../plan/types.ts";
+import { BRIDGE } from "../../plan/base/types.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../base/mesh-names.ts";
 import { ACCEPTED_MARK } from "./names.ts";
 

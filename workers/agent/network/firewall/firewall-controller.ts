@@ -10,7 +10,7 @@ import type { MeshNode } from "#core/model/network/routes.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { NetworkController, NetworkView } from "#ports/node-network.ts";
-import { BRIDGE } from "../../plan/types.ts";
+import { BRIDGE } from "../../plan/base/types.ts";
 import { activeEndpoints, startingEndpoints } from "../base/balance.ts";
 import { CheckSchedule } from "../base/check-schedule.ts";
 import { VXLAN_LINK, WIREGUARD_LINK } from "../base/mesh-names.ts";
@@ -21,6 +21,7 @@ import { type Connection, type Conntrack, replyTupleOf } from "./conntrack.ts";
 import { planDockerAcceptRules, planDockerRuleRemoval } from "./docker-firewall.ts";
 import type { FirewallHost, RuleWatcher } from "./firewall-host.ts";
 import { describeDroppingChain, describeDroppingLegacyChain } from "./forward-filter.ts";
+import { GapTimes } from "./gap-times.ts";
 import { describeLinksWithoutForwarding, findTrafficLinks } from "./link-forwarding.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 import { planFirewall } from "./plan-firewall.ts";
@@ -82,6 +83,7 @@ export class FirewallController implements NetworkController {
   #areLinksPrepared = false;
   #loggedTimeoutError: string | undefined;
   readonly #queue = new SerialQueue();
+  readonly #gapTimes: GapTimes;
   #bridgeTimer: Timer | undefined;
   #quietBridgePolls = 0;
   #deferredCheck: Timer | undefined;
@@ -89,6 +91,7 @@ export class FirewallController implements NetworkController {
 
   constructor(deps: FirewallDeps) {
     this.#deps = deps;
+    this.#gapTimes = new GapTimes(deps.clock, () => void this.#runInBackground((view) => this.#reconcile(view)));
   }
 
   /** A problem that is reported, but blocks nothing. */
@@ -159,13 +162,14 @@ export class FirewallController implements NetworkController {
     this.#watchers?.bridge.close();
     this.#bridgeTimer?.cancel();
     this.#deferredCheck?.cancel();
+    this.#gapTimes.close();
   }
 
   async #reconcile(view: NetworkView): Promise<void> {
     await this.#deps.host.requireBridgeFiltering();
     const underlayAddresses = await this.#deps.resolveUnderlayAddresses(nodesInSiteOf(view.mesh, view.node.nodeId));
     this.#view = view;
-    const nextRules = planFirewall(view, { underlayAddresses });
+    const nextRules = planFirewall(this.#gapTimes.limit(view), { underlayAddresses });
     await this.#applyRules(nextRules);
     await this.#shortenClosedTimeouts();
     await this.#openDockerFirewall(view.node.nodeName);
@@ -334,12 +338,15 @@ export class FirewallController implements NetworkController {
   ): Promise<void> {
     const underlayAddresses = await this.#deps.resolveUnderlayAddresses(nodesInSiteOf(view.mesh, view.node.nodeId));
     await this.#applyRules(
-      planFirewall(view, { underlayAddresses, connectionsBeingDeleted: attempts.map(replyTupleOf) }),
+      planFirewall(this.#gapTimes.limit(view), {
+        underlayAddresses,
+        connectionsBeingDeleted: attempts.map(replyTupleOf),
+      }),
     );
     try {
       await action();
     } finally {
-      await this.#applyRules(planFirewall(view, { underlayAddresses }));
+      await this.#applyRules(planFirewall(this.#gapTimes.limit(view), { underlayAddresses }));
     }
   }
 

@@ -6,7 +6,7 @@ import { usesHostGateway } from "#core/facts/network/host-gateway.ts";
 import { TUNNEL_PORT } from "#core/model/records.ts";
 import { PEER_IMAGE_PORT } from "#core/protocol/image-calls.ts";
 import type { NetworkView } from "#ports/node-network.ts";
-import { BRIDGE } from "../../plan/types.ts";
+import { BRIDGE } from "../../plan/base/types.ts";
 import { PEER_MARK_BASE } from "../base/mesh-names.ts";
 import { DNS_FALLBACK_PORT } from "../dns/dns-controller.ts";
 import { MATCH_PUBLISHED_PORT } from "./membership.ts";

@@ -5,7 +5,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { backoffMs } from "#core/base/backoff.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
-import { BRIDGE } from "../../plan/types.ts";
+import { BRIDGE } from "../../plan/base/types.ts";
 import { type ForeignEdits, MARKER_TABLE } from "./foreign-edits.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 

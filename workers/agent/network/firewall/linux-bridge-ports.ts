@@ -9,7 +9,7 @@ import { gatewayOf } from "#core/model/network/subnets.ts";
 import type { ContainerEngine, EngineNetwork, NetworkMember } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import type { CommandResult, RunHostCommand } from "../../os/run-command.ts";
-import { BRIDGE } from "../../plan/types.ts";
+import { BRIDGE } from "../../plan/base/types.ts";
 import { ROUTE_LOCALNET_PATH, renderResolverRules } from "../dns/engine-resolver.ts";
 import type { BridgePortHost } from "./anti-spoofing.ts";
 import type { BridgeRepairHost } from "./bridge-repair.ts";

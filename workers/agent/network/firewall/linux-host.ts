@@ -7,7 +7,7 @@ import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { tryRead } from "#disk/read-file.ts";
 import type { Clock } from "#ports/clock.ts";
 import { type RunHostCommand, runOrThrow } from "../../os/run-command.ts";
-import { BRIDGE } from "../../plan/types.ts";
+import { BRIDGE } from "../../plan/base/types.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../base/mesh-names.ts";
 import { type DockerFirewall, IPTABLES_PROGRAMS, type IptablesProgram } from "./docker-firewall.ts";
 import type { FirewallHost, RuleWatcher } from "./firewall-host.ts";

@@ -3,7 +3,7 @@
 // node cannot tell the difference. Pure.
 
 import type { NetworkView } from "#ports/node-network.ts";
-import { BRIDGE } from "../../plan/types.ts";
+import { BRIDGE } from "../../plan/base/types.ts";
 import { RELAY_ADDRESS, RELAY_SOURCES, relayedPorts, SUBSTITUTE_ADDRESS } from "../base/ipv6-relay-plan.ts";
 import { PUBLISHED_MARK, VXLAN_LINK } from "../base/mesh-names.ts";
 import { hex } from "./rule-inputs.ts";

@@ -5,7 +5,7 @@ import { isIpv4, isIpv6 } from "#core/base/ip-address.ts";
 import type { MeshNode } from "#core/model/network/routes.ts";
 import { gatewayOf } from "#core/model/network/subnets.ts";
 import type { NetworkView } from "#ports/node-network.ts";
-import { BRIDGE } from "../../plan/types.ts";
+import { BRIDGE } from "../../plan/base/types.ts";
 import { hashOf } from "../base/balance.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../base/mesh-names.ts";
 

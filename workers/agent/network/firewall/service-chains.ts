@@ -1,16 +1,17 @@
 // Plans the nftables chains that load-balance connections to a service's endpoints. There is one chain per service
 // address (for containers and the host) and one per published port (on all host addresses); verdict maps select the
 // chain. While a service has no ready task, its own stack reaches the starting ones, and other connections are
-// rejected. If the service is scaled to zero, its connections go to the activator instead. The activator is a listener
-// in the agent that holds the connections until a task is ready. Pure.
+// rejected. In a planned gap they wait (gap-rules.ts). If the service is scaled to zero, its connections go to the
+// activator instead. The activator is a listener in the agent that holds the connections until a task is ready. Pure.
 
 import { bindablePorts, isAnyAddress, type PublishedPort } from "#core/model/network/published-port.ts";
 import type { Endpoint, ServiceRoutes } from "#core/model/network/routes.ts";
 import type { WakeListener, NetworkView } from "#ports/node-network.ts";
-import { BRIDGE } from "../../plan/types.ts";
+import { BRIDGE } from "../../plan/base/types.ts";
 import { type BalanceRule, balanceRules, activeEndpoints, startingEndpoints } from "../base/balance.ts";
 import { PUBLISHED_MARK } from "../base/mesh-names.ts";
 import { entryEndpoints } from "../base/site-preference.ts";
+import { addressHoldRule, HOLD_RULE, holdsConnections } from "./gap-rules.ts";
 import { callerSetName } from "./membership.ts";
 import { ACTIVITY_MARK } from "./names.ts";
 import { hex, networkSetName, objectName, setElements } from "./rule-inputs.ts";
@@ -47,7 +48,8 @@ export function planServiceChains(view: NetworkView): ServiceChains {
     const endpoints = activeEndpoints(service.endpoints);
     const activator = endpoints.length === 0 ? view.wakeListeners?.get(service.serviceId) : undefined;
     const starting = activator === undefined && service.stack !== undefined ? startingEndpoints(service.endpoints) : [];
-    if (endpoints.length + starting.length === 0 && activator === undefined) continue;
+    const isHeld = activator === undefined && holdsConnections(service);
+    if (endpoints.length + starting.length === 0 && activator === undefined && !isHeld) continue;
     if (service.address !== undefined) {
       const name = objectName("service", service.name, service.serviceId);
       const rules =
@@ -59,19 +61,18 @@ export function planServiceChains(view: NetworkView): ServiceChains {
         if (!stackSets.has(setName)) stackSets.set(setName, stackAddresses(view, service));
         rules.unshift(`ip saddr != @${setName} return`);
       }
+      if (isHeld) rules.unshift(addressHoldRule(view, service, starting));
       const check = planNetworkCheck(service);
       if (check.chain !== undefined) chains.set(...check.chain);
       chains.set(name, { rules: [check.rule, ...rules] });
       addresses.set(service.address, `goto ${name}`);
     }
     const entries = entryEndpoints(view, service);
-    for (const port of entries.length === 0 && activator === undefined ? [] : bindablePorts(service.ports)) {
+    for (const port of bindablePorts(service.ports)) {
       const name = portChainName(port);
-      const activatorPort = activator?.ports.get(port.target);
-      if (activator === undefined) chains.set(name, { rules: publishedRules(service, port, entries) });
-      else if (port.protocol === "tcp" && activatorPort !== undefined)
-        chains.set(name, { rules: [`meta l4proto tcp dnat ip to ${activator.address}:${activatorPort}`] });
-      else continue;
+      const rules = portRules(service, port, entries, activator, isHeld);
+      if (rules.length === 0) continue;
+      chains.set(name, { rules });
       const key = `${port.protocol} . ${port.published}`;
       if (isAnyAddress(port.hostIp)) portsOnAnyAddress.set(key, `goto ${name}`);
       else portsOnHostIp.set(`${port.hostIp} . ${key}`, `goto ${name}`);
@@ -86,7 +87,21 @@ export function planServiceChains(view: NetworkView): ServiceChains {
   return { sets, chains };
 }
 
+function portRules(
+  service: ServiceRoutes,
+  port: PublishedPort,
+  entries: readonly Endpoint[],
+  activator: WakeListener | undefined,
+  isHeld: boolean,
+): readonly string[] {
+  if (isHeld && port.protocol === "tcp") return [HOLD_RULE];
+  if (activator === undefined) return entries.length === 0 ? [] : publishedRules(service, port, entries);
+  const activatorPort = port.protocol === "tcp" ? activator.ports.get(port.target) : undefined;
+  return activatorPort === undefined ? [] : [`meta l4proto tcp dnat ip to ${activator.address}:${activatorPort}`];
+}
+
 function addressRules(service: ServiceRoutes, endpoints: readonly Endpoint[]): string[] {
+  if (endpoints.length === 0) return [];
   return [
     ...activityMarkRules(service),
     ...balanceRules(endpoints, service.balance).map((balanceRule) => renderNatRule(balanceRule, "dnat to")),

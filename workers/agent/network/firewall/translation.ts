@@ -3,7 +3,7 @@
 // marks route replies back through the entry node, so that the container still sees the client's address. If replies
 // have no other way back, the source address is changed to the node's address. Has no side effects.
 
-import { BRIDGE } from "../../plan/types.ts";
+import { BRIDGE } from "../../plan/base/types.ts";
 import { WIREGUARD_LINK, PEER_MASK, PUBLISHED_MARK, VXLAN_LINK, tunnelMacAddress } from "../base/mesh-names.ts";
 import { hex, CLUSTER_LINKS, type NodeAddresses } from "./rule-inputs.ts";
 import type { Chain } from "./ruleset.ts";

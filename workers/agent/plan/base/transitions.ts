@@ -43,6 +43,7 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
     exhausted: false,
     ...(run.status.imageVolumes && { imageVolumes: run.status.imageVolumes }),
     ...(run.status.dataCheck && { dataCheck: run.status.dataCheck }),
+    ...(run.status.listeningPorts && { listeningPorts: run.status.listeningPorts }),
     ...(run.status.interrupted === undefined ? {} : { interrupted: run.status.interrupted }),
   };
   const retriedAtMs = run.quickExits === 0 ? run.retriedAtMs : [...run.retriedAtMs, nowMs].slice(-MAX_RETRY_TIMESTAMPS);
@@ -52,7 +53,6 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
     attemptAtMs: nowMs,
     quickExits: run.quickExits,
     retriedAtMs,
-    ...((run.hasListenedBefore ?? run.status.isListening) && { hasListenedBefore: true }),
     ...((run.hasPassedCheckBefore ?? run.hasPassedCheck) && { hasPassedCheckBefore: true }),
     ...(run.hasOpenedRequiredPorts && { hasOpenedRequiredPorts: true }),
   };

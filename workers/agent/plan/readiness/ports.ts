@@ -7,17 +7,20 @@ import { formatPorts, sortedPorts } from "#core/facts/services/served-ports.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { PortReport } from "#core/model/records.ts";
 import { OPTIONAL_PORTS_WAIT_MS } from "#core/model/services/service-spec.ts";
-import { isLoopback, type ListeningSocket } from "../host/listening.ts";
-import { awaitedPorts, type Health } from "./health.ts";
-import type { ObservedContainer, ReadinessInput, PortScan, PortTarget, TaskRun } from "./types.ts";
+import { isLoopback, type ListeningSocket, reachablePorts } from "../../host/listening.ts";
+import type { ObservedContainer, ReadinessInput, PortScan, PortTarget, TaskRun } from "../base/types.ts";
+import { compareWithEarlierTask, nextComparisonInMs, reportsListeners, withListeningPorts } from "./expected-ports.ts";
+import { awaitedPorts, declaredPortsOf, expectedPortsOf, type Health } from "./health.ts";
 
 /** How long a task that cannot serve its clients waits, unless its start period is longer. */
 const NEEDED_PORTS_WAIT_MS = 60_000;
 /** A port is reported as closed after this time, which is enough for most programs to start or to reload. */
 export const CLOSED_AFTER_MS = 20_000;
 
-/** `notListening`: the task lacks a required port after its time limit. It gets no connections, but keeps running. */
-type Readiness = Exclude<Health, { kind: "unhealthy" }> | { readonly kind: "notListening"; readonly reason: string };
+/** `notServing`: the task does not do what an old one did, after its time limit. It gets no connections, but keeps running. */
+export type Readiness =
+  | Exclude<Health, { kind: "unhealthy" }>
+  | { readonly kind: "notServing"; readonly reason: string };
 
 type PortPlan = {
   readonly readiness: Readiness;
@@ -35,16 +38,22 @@ export function planPorts(
   health: Exclude<Health, { kind: "unhealthy" }>,
 ): PortPlan {
   const isReady = run.status.healthy === true;
-  const awaited = isReady && assignment.awaits?.called.length === 0 ? [] : awaitedPorts(assignment, run, container);
+  const { called = [] } = assignment.awaits ?? {};
+  const allAwaited = awaitedPorts(assignment, run, container);
+  const awaited = isReady ? allAwaited.filter((port) => called.includes(port)) : allAwaited;
   const exposed = exposedPortsToWatch(assignment, run, container);
   const ports = sortedPorts([...awaited, ...exposed, ...(assignment.watchedPorts ?? [])]);
   const { id: containerId, pid } = container;
-  if (pid === undefined || ports.length === 0) return { readiness: health, run: withReport(run, undefined) };
-  const target = { containerId, pid, ports, isCheckPending: !isReady && health.kind === "pending" };
+  if (pid === undefined || (ports.length === 0 && !reportsListeners(assignment)))
+    return { readiness: health, run: withReport(run, undefined) };
+  const expected = isReady ? undefined : comparedPortsOf(assignment, run, awaited);
+  const isCheckPending = !isReady && health.kind === "pending";
+  const target = { containerId, pid, ports, isCheckPending, ...(expected && { connectTo: assignment.address }) };
   const scan = portScanOf(target);
   const reported =
     scan === undefined ? run : withReport(withListening(run, exposed, scan), reportOf(assignment, run, scan));
-  const byPorts = health.kind === "pending" ? health : readinessOf(assignment, reported, awaited, scan);
+  const byPorts =
+    health.kind === "pending" ? health : judgePorts(assignment, reported, container, { awaited, expected, scan });
   const becomesReady = byPorts.kind === "healthy" && !isReady && awaited.length > 0;
   const listenForMs = becomesReady ? (assignment.listenMs ?? 0) - (scan?.unchangedMs ?? 0) : 0;
   // Docker reports an exit only after it has cleaned up, which takes seconds on a busy host.
@@ -53,8 +62,10 @@ export function planPorts(
   const hasMetRequirement = readiness.kind === "healthy" && requiredPorts(assignment, run).length > 0;
   // A health check can pass before any port is open. The coordinator must tell that from an agent that reports none.
   const needsReport = readiness.kind === "healthy" && assignment.watchedPorts !== undefined;
-  const next = needsReport ? withReport(reported, reported.status.ports ?? { open: [], closed: [] }) : reported;
-  const limitMs = scan === undefined ? Infinity : nextLimitInMs(assignment, ports, scan);
+  const withPorts = needsReport ? withReport(reported, reported.status.ports ?? { open: [], closed: [] }) : reported;
+  const isObserved = readiness.kind === "healthy" && scan !== undefined && reportsListeners(assignment);
+  const next = isObserved ? withListeningPorts(assignment, withPorts, container, scan.sockets, nowMs) : withPorts;
+  const limitMs = Math.min(nextLimitInMs(assignment, ports, scan), expected ? nextComparisonInMs(scan) : Infinity);
   const delayMs = listenForMs > 0 ? Math.min(listenForMs, limitMs) : limitMs;
   return {
     readiness,
@@ -64,13 +75,43 @@ export function planPorts(
   };
 }
 
-/** They tell a server from a worker that has the same image. */
+/** Returns the awaited ports if the task is compared with an earlier one that had any of them. */
+function comparedPortsOf(
+  assignment: TaskAssignment,
+  run: TaskRun,
+  awaited: readonly number[],
+): readonly number[] | undefined {
+  const expected = expectedPortsOf(assignment, run);
+  const known = [...(expected ?? []), ...(assignment.awaits?.called ?? [])];
+  return expected !== undefined && known.length > 0 && awaited.length > 0 ? awaited : undefined;
+}
+
+type Awaited = {
+  readonly awaited: readonly number[];
+  readonly expected: readonly number[] | undefined;
+  readonly scan: PortScan | undefined;
+};
+
+/** Routed and published ports have their own limits. The comparison with an earlier task follows. */
+function judgePorts(
+  assignment: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer,
+  { awaited, expected, scan }: Awaited,
+): Readiness {
+  if (expected === undefined) return readinessOf(assignment, run, awaited, scan);
+  const byCalled = readinessOf(assignment, run, assignment.awaits?.called ?? [], scan);
+  if (byCalled.kind !== "healthy" || byCalled.warning !== undefined) return byCalled;
+  return compareWithEarlierTask(assignment, container, expected, scan, requiredPorts(assignment, run).length > 0);
+}
+
+/** A service that listens on one of them starts its next task first. */
 function exposedPortsToWatch(
-  { watchesExposedPorts, awaits }: TaskAssignment,
-  { status }: TaskRun,
-  { exposedPorts = [] }: ObservedContainer,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer,
 ): readonly number[] {
-  return watchesExposedPorts && !status.isListening ? [...(awaits?.declared ?? []), ...exposedPorts] : [];
+  return assignment.watchesExposedPorts && !run.status.isListening ? declaredPortsOf(assignment, container) : [];
 }
 
 function withListening(run: TaskRun, exposed: readonly number[], { sockets }: PortScan): TaskRun {
@@ -95,7 +136,7 @@ function readinessOf(
   // A program that listens nowhere is still starting. The progress deadline of its update limits that.
   if (lacking.length > 0 && listeningMs >= limitMs) {
     const advice = `If it needs more than ${formatRoundedDuration(limitMs)} to start, raise healthcheck.start_period`;
-    return { kind: "notListening", reason: `${explainMissingPorts(lacking, sockets)}. ${advice}` };
+    return { kind: "notServing", reason: `${explainMissingPorts(lacking, sockets)}. ${advice}` };
   }
   // After a restart of the agent, a task keeps its status until there is a new result.
   if (lacking.length > 0) return healthy === false ? { kind: "pending" } : waitingFor(lacking);
@@ -125,8 +166,8 @@ function startPeriodMs({ health, settleMs }: TaskAssignment): number {
 }
 
 /** Returns the time until the same sockets could lead to another decision. */
-function nextLimitInMs(assignment: TaskAssignment, ports: readonly number[], scan: PortScan): number {
-  if (missingPorts(ports, scan.sockets).length === 0) return Infinity;
+function nextLimitInMs(assignment: TaskAssignment, ports: readonly number[], scan: PortScan | undefined): number {
+  if (scan === undefined || missingPorts(ports, scan.sockets).length === 0) return Infinity;
   const ageLimitsMs = [OPTIONAL_PORTS_WAIT_MS, neededPortsWaitMs(assignment), startPeriodMs(assignment)];
   const delaysMs = [
     CLOSED_AFTER_MS - scan.unchangedMs,
@@ -156,14 +197,6 @@ function withReport(run: TaskRun, ports: PortReport | undefined): TaskRun {
   const { ports: previous, ...status } = run.status;
   if (deepEqual(previous, ports)) return run;
   return { ...run, status: ports === undefined ? status : { ...status, ports } };
-}
-
-/** Returns the ports that clients can reach. They connect to the container's own IPv4 address. */
-export function reachablePorts(sockets: readonly ListeningSocket[]): ReadonlySet<number> {
-  const reachable = sockets.filter(
-    ({ address }) => address === "any" || (address.includes(".") && !isLoopback(address)),
-  );
-  return new Set(reachable.map(({ port }) => Number.parseInt(port, 10)));
 }
 
 function missingPorts(ports: readonly number[], sockets: readonly ListeningSocket[]): readonly number[] {

@@ -1,8 +1,8 @@
 // Decides what Docker's result for an image's HEALTHCHECK means, and when the agent runs that check too. Pure.
 
 import type { EngineHealth } from "#ports/container-engine.ts";
+import type { ObservedContainer, ProbeTarget, TaskRun } from "../base/types.ts";
 import { DEFAULT_START_INTERVAL_MS, MAX_CHECK_WAIT_MS } from "./check-times.ts";
-import type { ObservedContainer, ProbeTarget, TaskRun } from "./types.ts";
 
 /** Whether all retries of Docker's check have failed, and no pause can have caused one of these failures. */
 export function hasFailedUndisturbed(

@@ -3,7 +3,7 @@
 
 import type { TaskFailureCause } from "#contract/base/constants.ts";
 import type { TaskId } from "#core/base/ids.ts";
-import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
+import type { NodeAssignment, RouteRequest, TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus, DataCheck } from "#core/model/records.ts";
 import type { HealthSpec, Hook, ResourceSpec } from "#core/model/services/service-spec.ts";
 import type {
@@ -14,10 +14,10 @@ import type {
   VolumeDriver,
 } from "#ports/container-engine.ts";
 import type { NetworkState } from "#ports/node-network.ts";
-import type { BridgeMismatch } from "../engine/bridge-options.ts";
-import type { Watchdog } from "../fence/task-fence.ts";
-import type { ListeningSocket } from "../host/listening.ts";
-import type { WorkCounters } from "../host/process-tree.ts";
+import type { BridgeMismatch } from "../../engine/bridge-options.ts";
+import type { Watchdog } from "../../fence/task-fence.ts";
+import type { ListeningSocket } from "../../host/listening.ts";
+import type { WorkCounters } from "../../host/process-tree.ts";
 
 /** The name of the Docker network that every task joins, and of its bridge interface. */
 export const BRIDGE = "davit0";
@@ -66,10 +66,10 @@ export type TaskRun = {
   /** The health check has passed in an earlier attempt. */
   readonly hasPassedCheckBefore?: true;
   readonly startWatch?: StartWatch;
+  /** What the task lacked when it was accepted as ready. It is its status's reason for a while. */
+  readonly startWarning?: { readonly text: string; readonly untilMs: number };
   /** The task has listened on its `requiredPorts`. Later attempts need not. */
   readonly hasOpenedRequiredPorts?: true;
-  /** An earlier attempt has listened on an exposed port. */
-  readonly hasListenedBefore?: true;
 };
 
 /** What a program whose check has not passed yet had done by `atMs`. The minutes are those in a row until then. */
@@ -144,6 +144,9 @@ export type ConfigFetchFailure = { readonly kind: "failed"; readonly reason: str
 /** The current health of a container according to its probes. `output` is the output of the last failed probe. */
 export type HealthResult = { readonly healthy: boolean; readonly output: string };
 
+/** `isUsed`: only the connections that are in use were counted. */
+export type ConnectionCount = { readonly open: number; readonly atMs: number; readonly isUsed?: true };
+
 export type AssignedTasks = ReadonlyMap<TaskId, TaskAssignment>;
 
 /**
@@ -182,7 +185,7 @@ export type PlanInput = {
   /** Open connections can be counted, so that tasks can be drained. */
   readonly canCountConnections: boolean;
   /** The last connection count of each draining task. */
-  readonly connections: ReadonlyMap<TaskId, { readonly open: number; readonly atMs: number }>;
+  readonly connections: ReadonlyMap<TaskId, ConnectionCount>;
   /** The current health of each probed container, by container ID. */
   readonly healthResults: ReadonlyMap<string, HealthResult>;
   /** For how long no container's pause has disturbed the health checks. */
@@ -191,6 +194,9 @@ export type PlanInput = {
   /** If absent, a container with data is never taken for hung. */
   readonly readWork?: ((pid: number) => WorkCounters | undefined) | undefined;
   readonly portScanOf: (target: Omit<PortTarget, "isAwaited">) => PortScan | undefined;
+  readonly routeAnswerOf: (target: RouteTarget) => RouteAnswer | undefined;
+  /** Whether the process still listens, and has no handler for the signal. */
+  readonly ignoresSignal: (pid: number, signal: number) => boolean;
   /**
    * Returns the milliseconds left on a task's lease. `leaseMs` is the full length of that lease. If the result is 0 or
    * less, the task must not run.
@@ -276,7 +282,14 @@ export type Operation = { readonly resourceKey: string; readonly taskId?: TaskId
       /** The swap limit from the runtime options. It must be updated together with the memory limit. */
       readonly memorySwapBytes?: number;
     }
-  | { readonly kind: "countConnections"; readonly pool: "inspect"; readonly taskId: TaskId; readonly address: string }
+  | {
+      readonly kind: "countConnections";
+      readonly pool: "inspect";
+      readonly taskId: TaskId;
+      readonly address: string;
+      /** If set, only the connections of this process's network that are in use count. */
+      readonly usedInPid?: number;
+    }
   | { readonly kind: "readExitInfo"; readonly pool: "inspect"; readonly taskId: TaskId; readonly containerId: string }
   | {
       readonly kind: "stop";
@@ -312,6 +325,8 @@ export type PortTarget = {
   readonly isCheckPending: boolean;
   /** The task waits only for its ports. */
   readonly isAwaited: boolean;
+  /** If set, the agent connects to each port once at this address, to see the program accept the connection. */
+  readonly connectTo?: string;
 };
 
 export type PortScan = {
@@ -322,7 +337,15 @@ export type PortScan = {
   readonly unchangedMs: number;
   /** How long ago the program began to listen, on whatever port. Absent until then. */
   readonly listeningMs?: number;
+  /** The ports on which the program has accepted the agent's connection. */
+  readonly acceptedPorts: ReadonlySet<number>;
 };
+
+/** A container to which the agent sends a request of its route, until that changes. */
+export type RouteTarget = { readonly containerId: string; readonly address: string; readonly request: RouteRequest };
+
+/** `status` is 0 if there was no answer, and `text` then says why. `ageMs` is the time since the first request. */
+export type RouteAnswer = { readonly status: number; readonly text: string; readonly ageMs: number };
 
 /** A container that the agent itself must probe. */
 export type ProbeTarget = {
@@ -339,6 +362,7 @@ export type ProbeTarget = {
 export type AgentPlan = {
   readonly probes: readonly ProbeTarget[];
   readonly portTargets: readonly PortTarget[];
+  readonly routeTargets: readonly RouteTarget[];
   /** The run records that this plan changes. */
   readonly runs: readonly TaskRun[];
   /** The tasks that are completely removed, and whose run records can be deleted. */

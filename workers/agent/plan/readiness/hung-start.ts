@@ -2,9 +2,9 @@
 // recover, and each restart would begin that again. So the time alone does not decide, but what the program does. Pure.
 
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import type { WorkCounters } from "../host/process-tree.ts";
+import type { WorkCounters } from "../../host/process-tree.ts";
+import type { ObservedContainer, PlanInput, StartWatch, TaskRun } from "../base/types.ts";
 import type { Health } from "./health.ts";
-import type { ObservedContainer, PlanInput, StartWatch, TaskRun } from "./types.ts";
 
 const MINUTE_MS = 60_000;
 /** A program that only waits, or answers its check, stays below these amounts in a minute. */

@@ -1,12 +1,14 @@
 // Evaluates the health of a running container, and decides whether the agent must probe it. ports.ts adds
 // what depends on its listening sockets. Has no side effects.
 
+import { sortedPorts } from "#core/facts/services/served-ports.ts";
 import { localDataOf } from "#core/facts/volumes/local-data.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import { isServerlessFunction } from "#core/model/functions/function.ts";
 import { firstProtocolWithProbe } from "#core/protocol/agent-features.ts";
+import { addressOf } from "../base/shared-network.ts";
+import type { ReadinessInput, ProbeTarget, ObservedContainer, TaskRun } from "../base/types.ts";
 import { hasFailedUndisturbed, imageCheckToRun } from "./image-check.ts";
-import { addressOf } from "./shared-network.ts";
-import type { ReadinessInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /** Most checks pass sooner, and need no explanation. */
 const EXPLAIN_WAIT_AFTER_MS = 10_000;
@@ -39,35 +41,51 @@ function targetOf(assignment: TaskAssignment, containerId: string, labels?: Obse
 }
 
 /**
- * Returns the ports that stand in for a health check: the published or routed ports (`called`), or the declared ports
- * if there are none. Returns none if the container has a health check, or skips the wait.
+ * Returns the ports that stand in for a health check: those of the earlier tasks, and the published or routed ones
+ * (`called`). Without either, they are the declared ports. Returns none if the container has a health check.
  */
 export function awaitedPorts(
   assignment: TaskAssignment,
   run: TaskRun,
   container: ObservedContainer,
 ): readonly number[] {
-  return skipsPortWait(assignment, run, container) ? [] : readinessPorts(assignment, container);
+  if (!isJudgedByPorts(assignment, container) || skipsPortWait(assignment, run, container)) return [];
+  const known = [...(assignment.awaits?.called ?? []), ...(expectedPortsOf(assignment, run) ?? [])];
+  return sortedPorts(known.length > 0 ? known : declaredPortsOf(assignment, container));
 }
 
-/** A worker does not wait for the ports of its image, unless an earlier attempt has listened or has exited by itself. */
+export function isJudgedByPorts({ awaits }: TaskAssignment, { pid, engineHealth }: ObservedContainer): boolean {
+  return awaits !== undefined && engineHealth === undefined && pid !== undefined;
+}
+
+/** Returns the ports on which the task's earlier attempts have listened, or else the service's earlier tasks. */
+export function expectedPortsOf(assignment: TaskAssignment, { status }: TaskRun): readonly number[] | undefined {
+  const own = status.attempt > 1 && !isServerlessFunction(assignment.container) ? status.listeningPorts : undefined;
+  return own ?? assignment.expectedPorts;
+}
+
+/** Returns the ports that the Compose file or the image exposes. */
+export function declaredPortsOf(
+  { awaits }: TaskAssignment,
+  { exposedPorts = [] }: ObservedContainer,
+): readonly number[] {
+  return [...(awaits?.declared ?? []), ...exposedPorts];
+}
+
+/** A worker does not wait for the ports of its image, unless its last attempt has crashed. */
 export function skipsPortWait(assignment: TaskAssignment, run: TaskRun, container: ObservedContainer): boolean {
-  if (!assignment.isWorker || run.hasListenedBefore || run.quickExits > 0) return false;
-  return readinessPorts(assignment, container).length > 0;
-}
-
-function readinessPorts({ awaits }: TaskAssignment, container: ObservedContainer): readonly number[] {
-  const { pid, engineHealth, exposedPorts = [] } = container;
-  if (awaits === undefined || engineHealth !== undefined || pid === undefined) return [];
-  return awaits.called.length > 0 ? awaits.called : [...new Set([...awaits.declared, ...exposedPorts])];
+  const { called = [], declared = [] } = assignment.awaits ?? {};
+  const isWorker = expectedPortsOf(assignment, run)?.length === 0 && called.length + declared.length === 0;
+  const hasImagePorts = isJudgedByPorts(assignment, container) && (container.exposedPorts ?? []).length > 0;
+  return isWorker && hasImagePorts && run.quickExits === 0;
 }
 
 export type Health =
   /**
    * A healthy task may have a `warning`, which describes a problem to the user. The task still receives connections.
-   * `output` comes from the failed probe.
+   * A `startWarning` is about its start, and is given only once. `output` comes from the failed probe.
    */
-  | { readonly kind: "healthy"; readonly warning?: string }
+  | { readonly kind: "healthy"; readonly warning?: string; readonly startWarning?: string }
   | { readonly kind: "unhealthy"; readonly output: string }
   | { readonly kind: "pending"; readonly reason?: string; readonly output?: string; readonly wakeAtMs?: number };
 

@@ -1,0 +1,57 @@
+// Follows the updates for which a command waits. One that is over can still crash while the command waits for another
+// service. That starts no rollback, but the command must not report success. Pure.
+
+import type { ProgressView } from "#contract/cluster/system.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
+import { hasAttemptFailed } from "../../render/tasks.ts";
+
+export class WatchedUpdates {
+  /** The services that have changed while the command waited. */
+  readonly #changedIds = new Set<string>();
+  /** For the tasks of finished updates: the last attempt in which they were seen healthy. */
+  readonly #healthyAttempts = new Map<string, number>();
+  readonly #crashByService = new Map<string, string>();
+
+  record(progress: readonly ProgressView[]): void {
+    for (const view of progress) {
+      if (!view.done || view.state === "watching") this.#changedIds.add(view.serviceId);
+      // A task may lose its database for a moment.
+      const isOtherDown = progress.some((other) => other !== view && !other.done && other.healthy === 0);
+      const isOver = view.state === "converged" && view.done && view.ok && this.#changedIds.has(view.serviceId);
+      for (const task of view.tasks.filter(({ desired }) => desired === "running")) {
+        if (this.#hasCrashed(task)) {
+          this.#healthyAttempts.delete(task.id);
+          const reason = task.lastFailure?.reason ?? task.reason;
+          if (!isOtherDown)
+            this.#crashByService.set(view.serviceId, `${task.name} crashed after its update: ${reason}`);
+        }
+        // A first version may crash until its database has started.
+        if (isOver && task.healthy === true && task.specVersion > 1) this.#healthyAttempts.set(task.id, task.attempt);
+      }
+    }
+  }
+
+  #hasCrashed(task: TaskView): boolean {
+    const attempt = this.#healthyAttempts.get(task.id);
+    return (
+      attempt !== undefined && task.lastFailure !== undefined && (task.attempt > attempt || hasAttemptFailed(task))
+    );
+  }
+
+  /** Marks the services that have crashed as failed. */
+  withCrashes(progress: readonly ProgressView[]): readonly ProgressView[] {
+    return progress.map((view) => {
+      const message = view.ok ? this.#crashByService.get(view.serviceId) : undefined;
+      return message === undefined ? view : { ...view, ok: false, message };
+    });
+  }
+
+  /** Returns a line for each service whose old tasks were stopped with connections in use. */
+  describeCuts(progress: readonly ProgressView[]): readonly string[] {
+    return progress.flatMap(({ service, serviceId, cutConnections: count = 0 }) =>
+      count === 0 || !this.#changedIds.has(serviceId)
+        ? []
+        : `${service}: ${count} ${count === 1 ? "request or connection was" : "requests or connections were"} still in use when an old task had to stop, and may have been cut. x-davit.drain gives them more time`,
+    );
+  }
+}
