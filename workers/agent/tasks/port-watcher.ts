@@ -147,6 +147,8 @@ export class PortWatcher {
     const { target, startedAtMs, changedAtMs } = watch;
     const nowMs = this.#clock.bootMs();
     if (isSettled(watch, sockets) && reachablePorts(sockets).size > 0) return INTERVAL_MS;
+    // Most programs accept soon after they listen, and the route's request follows only then.
+    if ([...watch.connections.values()].includes("queued")) return awaitedIntervalMs((nowMs - changedAtMs) / 3);
     if (target.isAwaited) return awaitedIntervalMs(nowMs - startedAtMs);
     return nowMs - changedAtMs < CLOSED_AFTER_MS ? SHORT_INTERVAL_MS : INTERVAL_MS;
   }
