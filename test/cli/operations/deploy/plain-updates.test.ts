@@ -110,7 +110,9 @@ describe("the order", () => {
       'web: {image: "web:${TAG:-1}", ports: ["81:80"]}, log: {image: log, network_mode: "service:web"}',
     );
     await davit("deploy -d");
-    expect((await davit("deploy -d", { env: { TAG: "2" } })).said).toContain("stops first: it has sidecars");
+    expect((await davit("deploy -d", { env: { TAG: "2" } })).said).toContain(
+      "stops first, and requests wait: it has sidecars",
+    );
   });
 
   test("a task that listens on an exposed port starts first, on the same node", async () => {
