@@ -119,6 +119,15 @@ describe("a task that replaces one with a route", () => {
     expect(await after(10_000)).toMatchObject({ healthy: true, attempt: 1, reason: "" });
   });
 
+  test("with data is stopped once after 20 s of status 500, so that its data can be compared", async () => {
+    const { container } = taskAssignmentOf(1);
+    const mounts = [{ kind: "bind", source: "/srv/shop", target: "/data", readOnly: false }] as const;
+    const withData = { ...asking("new"), watchesData: true, container: { ...container, mounts } } as const;
+    const { after } = await started(withData, answering(500));
+    expect(await after(20_200)).toMatchObject({ state: "failed", reason: expect.stringContaining("status 500") });
+    expect(await after(120_000)).toMatchObject({ state: "running", attempt: 2, healthy: false });
+  });
+
   test.each([
     [503, "status 503"],
     [0, "no answer"],

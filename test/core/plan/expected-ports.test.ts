@@ -59,6 +59,10 @@ test.each([[[]], [[8000, 9100]]])(
   },
 );
 
+test("a new service with a published port is compared, so that it must accept a connection", () => {
+  expect(deployedPorts(cluster(), {}, publishing(8000))).toEqual([]);
+});
+
 test("a migration waits for no port", () => {
   expect(deployedPorts(cluster("service_completed_successfully"), {})).toEqual([]);
 });

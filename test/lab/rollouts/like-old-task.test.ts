@@ -91,6 +91,22 @@ test("status 500 fails an update and shows the traceback, unless the old task an
   expect(output).toMatch(/GET errors.test\/ still gave status 500.*a setting is missing/s);
 });
 
+test("a version with a volume that answers only 500 goes back, also when it is deployed again", async () => {
+  const { route } = open("volume");
+  const app = (release: string) =>
+    gunicorn({ RELEASE: release }, { volumes: ["./app.py:/app.py:ro", "data:/data"], ...route(8000) });
+  await deploy({ app: app("v1") });
+  const broken = { app: { ...app("answers-500"), image: image("gunicorn", 2) } };
+  expect(await answersDuring(() => deploy(broken, 6))).toEqual(['"v1"']);
+  await deploy(broken, 6);
+  expect((await site.ask()).body).toBe('"v1"');
+});
+
+test("a first deployment of a gunicorn that fails in its imports is no success", async () => {
+  const { route } = open("first");
+  expect(await deploy({ app: gunicorn({ RELEASE: "broken" }, route(8000)) }, 6)).toContain("missing_package");
+});
+
 test("Apache, which defers accepts, becomes ready", async () => {
   const { route } = open("apache");
   await deploy({ app: { image: image("apache"), ...route(80) } });

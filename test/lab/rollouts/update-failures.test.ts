@@ -139,11 +139,14 @@ test("the plan names the order of each kind of service", async () => {
       { command: "sleep 3600", stop_grace_period: "0s" },
       "stops first: it listens on no routed, published or exposed port",
     ],
-    folder: [{ volumes: ["/srv/kinds:/data"] }, "stops first: it writes to /srv/kinds"],
-    socket: [{ volumes: ["/var/run/docker.sock:/var/run/docker.sock"] }, "stops first: it uses Docker"],
+    folder: [{ volumes: ["/srv/kinds:/data"] }, "stops first, and requests wait: it writes to /srv/kinds"],
+    socket: [
+      { volumes: ["/var/run/docker.sock:/var/run/docker.sock"] },
+      "stops first, and requests wait: it uses Docker",
+    ],
     single: [
       { deploy: { placement: { ...ON_N1.deploy.placement, max_replicas_per_node: 1 } } },
-      "stops first: no node has room",
+      "stops first, and requests wait: no node has room",
     ],
   } as const;
   const services = Object.entries(kinds).map(([name, [keys]]) => [name, { image: site.image("$TAG"), ...keys }]);

@@ -10,10 +10,13 @@ export class WatchedUpdates {
   readonly #changedIds = new Set<string>();
   /** For the tasks of finished updates: the last attempt in which they were seen healthy. */
   readonly #healthyAttempts = new Map<string, number>();
+  /** By service: the cut connections of an earlier command's update. */
+  readonly #earlierCuts = new Map<string, number>();
   readonly #crashByService = new Map<string, string>();
 
   record(progress: readonly ProgressView[]): void {
     for (const view of progress) {
+      if (!this.#earlierCuts.has(view.serviceId)) this.#earlierCuts.set(view.serviceId, view.cutConnections ?? 0);
       if (!view.done || view.state === "watching") this.#changedIds.add(view.serviceId);
       // A task may lose its database for a moment.
       const isOtherDown = progress.some((other) => other !== view && !other.done && other.healthy === 0);
@@ -49,7 +52,7 @@ export class WatchedUpdates {
   /** Returns a line for each service whose old tasks were stopped with connections in use. */
   describeCuts(progress: readonly ProgressView[]): readonly string[] {
     return progress.flatMap(({ service, serviceId, cutConnections: count = 0 }) =>
-      count === 0 || !this.#changedIds.has(serviceId)
+      count === 0 || count === this.#earlierCuts.get(serviceId)
         ? []
         : `${service}: ${count} ${count === 1 ? "request or connection was" : "requests or connections were"} still in use when an old task had to stop, and may have been cut. x-davit.drain gives them more time`,
     );

@@ -18,7 +18,8 @@ export function expectedPortsField(
   if (called === undefined || isServerlessFunction(spec.template.container)) return {};
   if (called.length === 0 && view.usesOf(spec.name).has("service_completed_successfully")) return { expectedPorts: [] };
   const [first, ...others] = tasksToCompareWith(snapshot, version);
-  if (first === undefined) return {};
+  // The first task of a route or a published port must accept a connection too.
+  if (first === undefined) return called.length > 0 ? { expectedPorts: [] } : {};
   // A route or a published port may have moved to another port.
   const earlierSpec = called.length === 0 ? undefined : snapshot.versionOf(first.record.specVersion)?.spec;
   const earlierCalled = (earlierSpec && readinessPortsOf(earlierSpec)?.called) ?? [];

@@ -4,7 +4,6 @@
 import { readinessPortsOf } from "../../assignments/readiness-ports.ts";
 import { publicRouteOf } from "../../assignments/route-request.ts";
 import { deepEqual } from "../../base/canonical.ts";
-import { isPausedByFailure } from "../../facts/services/rollouts.ts";
 import { isGoodAnswer, SERVER_ERROR_STATUS } from "../../facts/services/served-ports.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
 import type { RouteCheck, Task } from "../../model/records.ts";
@@ -45,12 +44,9 @@ export function planRouteChecks(view: ClusterView, snapshot: ServiceSnapshot): r
   );
 }
 
-function isCheckNeeded({ tasks, rollout }: ServiceSnapshot, task: EvaluatedTask, oldTaskId: string): boolean {
+function isCheckNeeded({ tasks }: ServiceSnapshot, task: EvaluatedTask, oldTaskId: string): boolean {
   const old = tasks.find(({ record }) => record.id === oldTaskId);
   if (task.status?.healthy === true || old === undefined) return false;
-  // If nothing else can serve, a task with one broken page is better than none.
-  const isServed = tasks.some(({ isActive, isHealthy }) => isActive && isHealthy);
-  if (rollout !== undefined && isPausedByFailure(rollout) && !isServed) return false;
   const { routeAnswer, state } = old.status ?? {};
   return routeAnswer === undefined ? state === "running" && !old.isOnLostNode : isGoodAnswer(routeAnswer);
 }

@@ -68,7 +68,7 @@ test.each([
 test("the command names the cut requests of its own update only", async () => {
   const cut = [web({ cutConnections: 2 })];
   expect((await waitThrough([[[UPDATING], cut]])).stderr).toMatch(/warning: web: 2 requests or .*x-davit\.drain/s);
-  expect((await waitThrough([[cut]])).stderr).not.toContain("warning");
+  expect((await waitThrough([[[{ ...UPDATING, cutConnections: 2 }], cut]])).stderr).not.toContain("warning");
 });
 
 test("only a script waits for the early crash of a worker", async () => {

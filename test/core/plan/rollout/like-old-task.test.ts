@@ -130,15 +130,12 @@ describe("the request of a route", () => {
     expect(roles()[1]).toBe(role);
   });
 
-  test.each([
-    ["start-first", "new"],
-    ["stop-first", undefined],
-  ] as const)("after a %s update has paused, has the role %s", (order, role) => {
+  test.each(["start-first", "stop-first"] as const)("stays after a %s update has paused", (order) => {
     const { world, report, roles } = updating([ROUTE], { order, failureAction: "pause" });
     report(2, { state: "ready" });
     report(1, { routeAnswer: 200, ...(order === "stop-first" && { state: "shutdown" }) });
     report(2, { ...RUNNING, routeAnswer: 500, healthy: false });
-    expect([world.state.rollout.get("web")?.state, roles()[1]]).toEqual(["paused", role]);
+    expect([world.state.rollout.get("web")?.state, roles()[1]]).toEqual(["paused", "new"]);
   });
 });
 

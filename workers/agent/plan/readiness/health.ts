@@ -137,7 +137,7 @@ function healthAfterFailure(assignment: TaskAssignment, run: TaskRun, output: st
   return { kind: "pending", reason: `health check fails: ${output}; it is not restarted because it has data`, output };
 }
 
-function hasData({ container, volumes }: TaskAssignment, { status }: TaskRun): boolean {
+export function hasData({ container, volumes }: TaskAssignment, { status }: TaskRun): boolean {
   return localDataOf(container, Object.keys(status.imageVolumes ?? {})).some(
     ({ source }) => !volumes.some(({ name, isConfiguration }) => name === source && isConfiguration),
   );

@@ -3,9 +3,9 @@
 
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus } from "#core/model/records.ts";
-import { advanceRun } from "../base/transitions.ts";
+import { advanceRun, markStartFailed } from "../base/transitions.ts";
 import type { ObservedContainer, PlanInput, PortTarget, RouteTarget, TaskRun } from "../base/types.ts";
-import { type Health, skipsPortWait } from "./health.ts";
+import { hasData, type Health, skipsPortWait } from "./health.ts";
 import { planPorts } from "./ports.ts";
 import { planRouteAnswer } from "./route-answer.ts";
 
@@ -34,6 +34,10 @@ export function planReadiness(
     ...targets,
     run: advanceRun(from, "running", nowMs, changes),
   });
+  // Only an ended attempt shows whether the data is unchanged, so that the old version may return.
+  const hasBrokenAnswer = readiness.kind === "notServing" && byPorts.readiness.kind === "healthy";
+  if (hasBrokenAnswer && assignment.watchesData && run.status.attempt === 1 && hasData(assignment, run))
+    return { run: markStartFailed(run, readiness.reason), wakeAtMs: nowMs };
   if (readiness.kind === "notServing") return planWith({ healthy: false, reason: readiness.reason });
   if (readiness.kind === "pending") {
     const plan = planWith(readiness.reason === undefined ? {} : { reason: readiness.reason });
