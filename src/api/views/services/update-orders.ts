@@ -72,6 +72,6 @@ function slowStopWarnings({ service, version, tasks }: ServiceSnapshot): readonl
     .sort((a, b) => b.record.createdAtMs - a.record.createdAtMs);
   if (last?.status?.exitCode !== KILLED_EXIT_CODE || init === true || stopGraceMs <= 1_000) return [];
   return [
-    `${service.name} ignored its last stop signal, so requests waited ${formatRoundedDuration(stopGraceMs)} longer. Add init: true, or let the program exit on SIGTERM`,
+    `${service.name} had not exited after its last stop signal, so requests waited ${formatRoundedDuration(stopGraceMs)} longer. If the program ignores SIGTERM, add init: true`,
   ];
 }

@@ -3,10 +3,12 @@
 
 import type { ProgressView } from "#contract/cluster/system.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
+import { sanitize, toSingleLine } from "../../base/sanitize.ts";
 import { createColorizer } from "../../render/color.ts";
 import { LiveLines } from "../../render/live.ts";
 import { pipedLine, type StatusLine, terminalLines } from "../../render/status-lines.ts";
 import { FailedOutput } from "./failed-output.ts";
+import { warningOf } from "./service-status.ts";
 import { advance, lineOf, type ServiceTimeline, waitsForOneOf, withoutEarlyFailure } from "./service-timeline.ts";
 
 /** A service is late if it has not advanced for this long. A terminal can take a reason back, and a pipe cannot. */
@@ -37,7 +39,7 @@ export class ProgressPrinter {
     this.#refresh();
   }
 
-  /** Prints the final lines, without the reasons that `errorText` gives, and the output of the failed tasks. */
+  /** Prints the final lines, without the reasons that `errorText` gives, then warnings and failed tasks' output. */
   finish(progress: readonly ProgressView[], errorText: string): void {
     this.#cancelRefresh?.();
     this.#advance(progress);
@@ -49,6 +51,8 @@ export class ProgressPrinter {
       for (const timeline of this.#timelines) this.#printOnce(timeline, finalLineOf(timeline));
     else if (progress.length > 0)
       this.#liveLines.print(this.#layOut(this.#timelines.map(finalLineOf), Infinity).join("\n"), []);
+    for (const warning of progress.flatMap((view) => warningOf(view) ?? []))
+      printInfo(this.#context, `warning: ${toSingleLine(sanitize(warning))}`);
     for (const text of this.failedOutput.render(progress)) this.printLine(text);
   }
 

@@ -68,10 +68,14 @@ export function noteOf(service: ProgressView): string {
     .join("; ");
 }
 
-/** Returns the note of a service that has succeeded, with a healthy task's warning, such as a port that is not open. */
-export function successNoteOf(service: ProgressView): string {
-  const healthyTasks = service.tasks.filter(({ desired, healthy }) => desired === "running" && healthy === true);
-  return withTaskReason(noteOf(service), healthyTasks);
+/** Returns a healthy task's warning in a service that has succeeded, such as a port that is not open. */
+export function warningOf(service: ProgressView): string | undefined {
+  if (!service.done || !service.ok) return undefined;
+  const task = service.tasks.find(
+    ({ desired, healthy, reason }) =>
+      desired === "running" && healthy === true && reason !== "" && !service.message.includes(reason),
+  );
+  return task && describeTask(task, task.reason);
 }
 
 /** Adds the first reason that the note does not give yet. */

@@ -3,7 +3,7 @@
 
 import type { ProgressView } from "#contract/cluster/system.ts";
 import type { StatusLine } from "../../render/status-lines.ts";
-import { type Failure, failureOf, noteOf, statusOf, successNoteOf, waitReasonOf } from "./service-status.ts";
+import { type Failure, failureOf, noteOf, statusOf, waitReasonOf } from "./service-status.ts";
 
 /** Times count from the start of the wait. */
 export type ServiceTimeline = {
@@ -57,7 +57,7 @@ export function lineOf({ view, advancedAtMs, wasAwaited, failure }: ServiceTimel
   return {
     ...line,
     tone: view.state === "trial" ? "busy" : "good",
-    detail: needsNoNote ? "" : successNoteOf(view),
+    detail: needsNoNote ? "" : noteOf(view),
     tookMs,
   };
 }

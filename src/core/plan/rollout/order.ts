@@ -76,9 +76,11 @@ function overlapRisk(view: ClusterView, snapshot: ServiceSnapshot, oldTask: Eval
   if (!supports(view.nodeStatus(record.nodeId), "localPaths")) return "its node's agent is too old to report its data";
   const isServer =
     ingress.length > 0 || template.ports.some(({ protocol }) => protocol === "tcp") || status?.isListening === true;
-  return isServer
-    ? stopFirstReason(oldTask.template ?? template)
-    : "it listens on no routed, published or exposed port";
+  if (isServer) return stopFirstReason(oldTask.template ?? template);
+  const [port] = status?.listeningPorts ?? [];
+  return port === undefined
+    ? "it listens on no routed, published or exposed port"
+    : `its port ${port} is not routed, published or exposed`;
 }
 
 function usesDevices({ container: { runtime, mounts }, resources }: TaskTemplate): boolean {

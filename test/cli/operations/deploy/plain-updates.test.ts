@@ -123,6 +123,12 @@ describe("the order", () => {
     expect([watch().most, task().nodeId]).toEqual([2, "n1"]);
   });
 
+  test("the plan names the port of a task that listens only where nothing is exposed", async () => {
+    const { model, task, deploy } = await deployed({});
+    model.status(task().id, { listeningPorts: [3000] });
+    expect(await deploy("v2")).toContain("and requests wait: its port 3000 is not routed, published or exposed");
+  });
+
   test("without free memory the old task stops first, unless another node has some", async () => {
     const { model, deploy, watch, task } = await deployed(ROUTE);
     model.measured.set(N1, { cpuFraction: 0, memoryUsedBytes: 7.9e9, diskFreeBytes: 1e11, diskTotalBytes: 1e11 });

@@ -84,16 +84,13 @@ test("a service is not called blocked before its dependency has failed", () => {
   expect(cli.stderr).toMatch(/blocked by db.*blocked by web/s);
 });
 
-test.each([true, false])(
-  "a finished service's line keeps the warning of a healthy task (terminal: %s)",
-  (isTerminal) => {
-    const { cli, printer } = start(isTerminal);
-    const reason = "port 80 is open only on loopback";
-    const tasks = [
-      taskView("web.1", { desired: "shutdown", reason: "it is stopping" }),
-      taskView("web.2", { healthy: true, reason }),
-    ];
-    printer.finish([progressView("web", { ...DONE, tasks })], "");
-    expect(cli.stderr).toContain(`web.2 on n1: ${reason}`);
-  },
-);
+test.each([true, false])("the warning of a healthy task has a line of its own (terminal: %s)", (isTerminal) => {
+  const { cli, printer } = start(isTerminal);
+  const reason = "port 80 is open only on loopback";
+  const tasks = [
+    taskView("web.1", { desired: "shutdown", reason: "it is stopping" }),
+    taskView("web.2", { healthy: true, reason }),
+  ];
+  printer.finish([progressView("web", { ...DONE, tasks })], "");
+  expect(cli.stderr).toContain(`\nwarning: web.2 on n1: ${reason}\n`);
+});

@@ -50,5 +50,6 @@ export function planRouteAnswer(
   const reason = `${subject} still gave ${answer.text} after ${ROUTE_ANSWER_WAIT_MS / 1_000} s, unlike on the old task`;
   if (answer.status === SERVER_ERROR_STATUS || run.status.healthy === false)
     return { ...plan, readiness: { kind: "notServing", reason } };
-  return { run: plan.run, readiness: { kind: "healthy", startWarning: reason } };
+  const startWarning = `${reason}. It gets the requests anyway. Unless that is a maintenance page, run davit rollback`;
+  return { run: plan.run, readiness: { kind: "healthy", startWarning } };
 }
