@@ -55,6 +55,17 @@ describe("a task that replaces one without a route", () => {
     expect([(await after(1_000))?.healthy, world.connectedPorts]).toEqual([true, [8000]]);
   });
 
+  test("also waits up to 10 s for a port under `expose` that the old one lacked", async () => {
+    const exposing = { ...expecting(8000), awaits: { called: [], declared: [9000] } };
+    const never = await started(exposing, { listeners: ["any:8000"] });
+    expect((await never.after(9_800))?.reason).toBe("waits until it listens on port 9000, for up to 10 s");
+    expect((await never.after(400))?.healthy).toBe(true);
+    const { world, after } = await started(exposing, { listeners: ["any:8000"] });
+    await after(2_000);
+    world.listeners = ["any:8000", "any:9000"];
+    expect((await after(1_000))?.healthy).toBe(true);
+  });
+
   test("is ready within 30 ms if it accepts at once", async () => {
     const { after } = await started(expecting(8000), { listeners: ["any:8000"] });
     expect((await after(30))?.healthy).toBe(true);

@@ -42,7 +42,8 @@ export function planPorts(
   const allAwaited = awaitedPorts(assignment, run, container);
   const awaited = isReady ? allAwaited.filter((port) => called.includes(port)) : allAwaited;
   const exposed = exposedPortsToWatch(assignment, run, container);
-  const ports = sortedPorts([...awaited, ...exposed, ...(assignment.watchedPorts ?? [])]);
+  const named = isReady || awaited.length === 0 ? [] : portsOfFile(assignment);
+  const ports = sortedPorts([...awaited, ...named, ...exposed, ...(assignment.watchedPorts ?? [])]);
   const { id: containerId, pid } = container;
   if (pid === undefined || (ports.length === 0 && !reportsListeners(assignment)))
     return { readiness: health, run: withReport(run, undefined) };
@@ -92,7 +93,13 @@ type Awaited = {
   readonly scan: PortScan | undefined;
 };
 
-/** Routed and published ports have their own limits. The comparison with an earlier task follows. */
+/** A new version may have a port that the earlier tasks lacked. */
+function portsOfFile({ awaits }: TaskAssignment): readonly number[] {
+  const { called = [], declared = [] } = awaits ?? {};
+  return called.length > 0 ? called : declared;
+}
+
+/** The ports that the Compose file names have their own limits. The comparison with an earlier task follows. */
 function judgePorts(
   assignment: TaskAssignment,
   run: TaskRun,
@@ -100,8 +107,8 @@ function judgePorts(
   { awaited, expected, scan }: Awaited,
 ): Readiness {
   if (expected === undefined) return readinessOf(assignment, run, awaited, scan);
-  const byCalled = readinessOf(assignment, run, assignment.awaits?.called ?? [], scan);
-  if (byCalled.kind !== "healthy" || byCalled.warning !== undefined) return byCalled;
+  const byFile = readinessOf(assignment, run, portsOfFile(assignment), scan);
+  if (byFile.kind !== "healthy" || byFile.warning !== undefined) return byFile;
   return compareWithEarlierTask(assignment, container, expected, scan, requiredPorts(assignment, run).length > 0);
 }
 
