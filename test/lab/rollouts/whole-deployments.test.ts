@@ -166,6 +166,7 @@ test("a worker that exits while Redis restarts with their new password keeps tha
     redis: {
       image: REDIS,
       command: ["sh", "-c", `sleep 4; exec redis-server --protected-mode no --requirepass ${password}`],
+      "x-davit": { drain: "0s" },
     },
     worker: {
       image: REDIS,
