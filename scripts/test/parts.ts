@@ -117,7 +117,7 @@ export const PARTS: readonly Part[] = [
   lab(
     "extended",
     "long-lab",
-    "test/lab/backups/{many-backups,sftp-backups}.*",
+    "test/lab/backups/{backup-logins,many-backups,sftp-backups}.*",
     "test/lab/cluster/packages.*",
     "test/lab/cluster/packages-download.*",
     "test/lab/monitoring/usage.*",

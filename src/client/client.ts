@@ -73,6 +73,7 @@ const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
   ["DELETE /v1/volumes/{ref}/old-copies", DELETION_TIMEOUT_MS],
   ["GET /v1/volumes/{ref}/snapshots", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/volumes/{ref}/snapshots/search", SNAPSHOTS_TIMEOUT_MS],
+  ["POST /v1/stacks/{name}/earlier-backups", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/volumes/{ref}/restore", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/notification-channels/{name}/test", CHANNEL_TEST_TIMEOUT_MS],
 ]);

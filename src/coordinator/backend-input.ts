@@ -54,7 +54,10 @@ export type BackendInput = ContextSources & {
   readonly volumeStore: Pick<VolumeStoreClient, "list" | "checkFiles">;
   readonly transfers: Pick<VolumeTransferController, "checkMove">;
   readonly databases: Pick<DatabaseController, "known" | "refresh">;
-  readonly backups: Pick<VolumeBackupController, "listSnapshots" | "listSourceSnapshots">;
+  readonly backups: Pick<
+    VolumeBackupController,
+    "listSnapshots" | "listSourceSnapshots" | "listEarlierSnapshots" | "progressOf"
+  >;
   readonly stagingCleanup: Pick<StagingCleanupController, "checkAgain">;
   /** Returns the reason why the host of a removed node has not been cleaned up yet. */
   readonly cleanupMessageOf: (id: NodeId) => string;

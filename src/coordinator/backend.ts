@@ -172,6 +172,8 @@ function volumeCalls(input: BackendInput) {
       input.volumes.findContinued(nodeOf(input, oldId), nodeOf(input, currentId), names),
     missingVolumes: (id, ...query) => findMissingVolumes(input.volumeStore, nodeOf(input, id), ...query),
     repositorySnapshots: (source, viaNode) => input.backups.listSourceSnapshots(source, viaNode),
+    earlierSnapshots: (...query) => input.backups.listEarlierSnapshots(...query),
+    backupProgress: (id) => input.backups.progressOf(id),
     volumeSnapshots: (volume, viaNode, options) => input.backups.listSnapshots(volume.id, viaNode, options),
     listFiles: (id, volume) => input.volumes.listFiles(nodeOf(input, id), volume.name),
     hasWrites: async (id, volume) => {

@@ -123,6 +123,7 @@ class FakeCluster {
   /** The backups of a volume. */
   snapshotsOf: (volume: string) => readonly { readonly id: string; readonly atMs: number; readonly bytes?: number }[] =
     () => [];
+  progressOfBackups: ReturnType<Backend["backupProgress"]>;
   /** Whether a node's ingress serves the dashboard. */
   dashboardStatusOn: Backend["dashboardStatusOf"] = () => ({ state: "serving" });
   /** The traffic statistics of a node's ingress. */
@@ -356,6 +357,8 @@ class FakeCluster {
       backups: {
         listSnapshots: async (volume) => this.snapshotsOf(this.model.state.volume.get(volume)?.name ?? ""),
         listSourceSnapshots: async ({ volume }) => this.snapshotsOf(volume),
+        listEarlierSnapshots: async ({ volume }) => this.snapshotsOf(volume),
+        progressOf: () => this.progressOfBackups,
       },
       stagingCleanup: { checkAgain: (id) => void this.stagingChecks.push(id) },
       cleanupMessageOf: () => "",

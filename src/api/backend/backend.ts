@@ -13,8 +13,9 @@ import type {
   NodeUpgradeRequest,
 } from "#contract/nodes/nodes.ts";
 import type { ConnectionFailure } from "#core/base/errors.ts";
-import type { NodeId, TaskId, TokenId } from "#core/base/ids.ts";
+import type { NodeId, TaskId, TokenId, VolumeId } from "#core/base/ids.ts";
 import type { Command } from "#core/commands/base/command.ts";
+import type { IncomingSecret } from "#core/commands/checks/check-secrets.ts";
 import type { ValidatedCertificate } from "#core/commands/network/certificates.ts";
 import type { CommonData } from "#core/facts/volumes/shared-data.ts";
 import type { CoordinatorPause } from "#core/lease/acceptance.ts";
@@ -33,7 +34,7 @@ import type {
 } from "#core/model/records.ts";
 import type { PortSpec } from "#core/model/services/service-spec.ts";
 import type { DataPlace, FoundDatabase } from "#core/model/volumes/database-files.ts";
-import type { BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
+import type { BackupProgress, BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
 import type { VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { World } from "#core/model/world.ts";
 import type { StorageStatus } from "#core/problems/coordinator.ts";
@@ -271,6 +272,13 @@ export interface Backend {
   ): Promise<readonly Snapshot[]>;
   /** Like `volumeSnapshots`, but for any repository and volume name, so the volume need not exist in the cluster. */
   repositorySnapshots(source: BackupSource, viaNode: NodeId): Promise<readonly Snapshot[]>;
+  /** Like `repositorySnapshots`, with the secrets that a deployment is about to store. It measures no sizes. */
+  earlierSnapshots(
+    source: BackupSource,
+    viaNode: NodeId,
+    options: { readonly newSecrets: readonly IncomingSecret[]; readonly signal: AbortSignal },
+  ): Promise<readonly Snapshot[]>;
+  backupProgress(id: VolumeId): BackupProgress | undefined;
   /** The state of the notification channels, and the latest messages. */
   readonly notifications: NotificationBackend;
   /** The standby coordinator. */

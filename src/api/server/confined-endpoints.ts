@@ -138,6 +138,7 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | Refusal>> = {
   "GET /v1/stacks/{name}/project": ALLOWED,
   "GET /v1/stacks/{name}/deployments": ALLOWED,
   "DELETE /v1/stacks/{name}": ALLOWED,
+  "POST /v1/stacks/{name}/earlier-backups": ALLOWED,
   "POST /v1/stacks/{name}/rollback": ALLOWED,
   "POST /v1/stacks/{name}/run-templates": ALLOWED,
   "POST /v1/stacks/{name}/secrets": ALLOWED,

@@ -45,6 +45,8 @@ type WaitForOperationOptions<Value> = PollOptions<Value> &
   BackgroundOperation & {
     /** Returns the progress line while the operation is not done. The line is printed when it changes. */
     readonly describe?: (value: Value) => string | undefined;
+    /** Prints such lines, and those about the connection, for a caller that shows a line of its own. */
+    readonly print?: (line: string) => void;
   };
 
 /**
@@ -55,18 +57,18 @@ export async function waitForOperation<Value extends object>(
   context: CliContext,
   options: WaitForOperationOptions<Value>,
 ): Promise<Value | undefined> {
-  const { isDone, describe, timeoutMs } = options;
+  const { isDone, describe, timeoutMs, print = (line) => printInfo(context, line) } = options;
   const deadlineMs = context.nowMs() + timeoutMs;
   const abort = new AbortController();
   const removeInterruptListener = context.onInterrupt(() => abort.abort());
-  const outage = new OutageTracker(context, options, (line) => printInfo(context, line));
+  const outage = new OutageTracker(context, options, print);
   let lastPrintedLine: string | undefined;
   const read = async (): Promise<Value | undefined> => {
     try {
       const value = await options.read();
       outage.end();
       const line = isDone(value) ? undefined : describe?.(value);
-      if (line !== undefined && line !== lastPrintedLine) printInfo(context, line);
+      if (line !== undefined && line !== lastPrintedLine) print(line);
       lastPrintedLine = line;
       return value;
     } catch (error) {

@@ -5,6 +5,7 @@ import { endpoint } from "../base/endpoint.ts";
 import { shortText } from "../base/fields.ts";
 import type { Infer } from "../base/infer.ts";
 import { optional, text, timestamp, integer } from "../base/response-fields.ts";
+import { stackSpecSchema } from "../services/service-spec.ts";
 
 export const backupOperationSchema = z.enum(["backup", "verify", "restore"]);
 
@@ -85,6 +86,8 @@ export const volumeBackupSchema = z
         isOverdue: optional(z.literal(true)),
         /** Why the operation last had to wait, or why its last attempt failed. */
         message: optional(text),
+        /** How much of its files a backup has read. Only the request for one volume has it. */
+        progress: optional(z.object({ doneBytes: integer, totalBytes: integer })),
       }),
     ),
     /**
@@ -130,15 +133,19 @@ const readerNodeParameter = z.exactOptional(
   shortText.openapi({ description: "the node that reads the repository; default: the volume's node" }),
 );
 
+const loginFields = {
+  secretEnv: optional(
+    z.record(shortText, shortText).openapi({ description: "variables for restic, with the names of their secrets" }),
+  ),
+  sshKey: optional(shortText.openapi({ description: "the secret with the private key for an SFTP server" })),
+};
+
 const backupSourceSchema = z
   .strictObject({
     repository: optional(shortText.openapi({ description: "default: the volume's repository" })),
     volume: optional(shortText.openapi({ description: "the volume that was backed up; it need not exist any more" })),
     password: optional(shortText.openapi({ description: "the secret with the repository's password" })),
-    secretEnv: optional(
-      z.record(shortText, shortText).openapi({ description: "variables for restic, with the names of their secrets" }),
-    ),
-    sshKey: optional(shortText.openapi({ description: "the secret with the private key for an SFTP server" })),
+    ...loginFields,
   })
   .openapi("BackupSource");
 export type BackupSourceRequest = Infer<typeof backupSourceSchema>;
@@ -150,6 +157,7 @@ export const backUpVolume = endpoint("POST /v1/volumes/{ref}/backup", {
   body: z
     .strictObject({
       repository: optional(shortText),
+      ...loginFields,
       node: optional(shortText),
       force: optional(
         z.boolean().openapi({
@@ -210,4 +218,29 @@ export const searchSnapshots = endpoint("POST /v1/volumes/{ref}/snapshots/search
   access: "deploy",
   body: z.strictObject({ from: backupSourceSchema, node: readerNodeParameter }).openapi("SearchSnapshotsRequest"),
   answer: z.array(snapshotSchema),
+});
+
+const earlierBackupsRequestSchema = z
+  .strictObject({ volumes: stackSpecSchema.shape.volumes, secrets: stackSpecSchema.shape.secrets })
+  .openapi("EarlierBackupsRequest");
+export type EarlierBackupsRequest = Infer<typeof earlierBackupsRequestSchema>;
+
+const earlierBackupsSchema = z
+  .object({
+    volume: text,
+    /** `unknown`: the repository could not be read. */
+    result: z.enum(["found", "unknown"]),
+    message: text,
+    hint: text,
+  })
+  .openapi("EarlierBackups");
+export type EarlierBackupsView = Infer<typeof earlierBackupsSchema>;
+
+export const findEarlierBackups = endpoint("POST /v1/stacks/{name}/earlier-backups", {
+  summary:
+    "Lists the volumes that a deployment would create although their repository has backups of them, or may have. It is empty for a confined token",
+  access: "deploy",
+  params: z.object({ name: shortText }),
+  body: earlierBackupsRequestSchema,
+  answer: z.array(earlierBackupsSchema),
 });

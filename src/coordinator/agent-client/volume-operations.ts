@@ -4,6 +4,7 @@
 import { DavitError, rethrowAsTooOld } from "#core/base/errors.ts";
 import { legacyErrorKind } from "#core/facts/services/legacy-texts.ts";
 import type { Node } from "#core/model/records.ts";
+import type { BackupProgress } from "#core/model/volumes/volume-backup.ts";
 import { encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
 import type {
   VolumeOperationName,
@@ -18,6 +19,7 @@ export type OperationOptions = {
   readonly input?: InputChunks;
   /** Aborting this signal ends the operation. */
   readonly signal?: AbortSignal | undefined;
+  readonly onProgress?: ((progress: BackupProgress) => void) | undefined;
 };
 
 /**
@@ -46,7 +48,8 @@ export type VolumeOperations = {
 export class DirectConnectionError extends DavitError {}
 
 export function createVolumeOperations(client: Pick<AgentClient, "openFrameStream">): VolumeOperations {
-  const stream: VolumeOperations["stream"] = async function* (node, name, request, { input = [], signal } = {}) {
+  const stream: VolumeOperations["stream"] = async function* (node, name, request, options = {}) {
+    const { input = [], signal, onProgress } = options;
     const socket = await client
       .openFrameStream(node, "volumeOperation", { query: { name } })
       .catch(rethrowAsTooOld(`the agent of ${node.name} is too old to copy data`, "run davit upgrade, then try again"));
@@ -63,6 +66,7 @@ export function createVolumeOperations(client: Pick<AgentClient, "openFrameStrea
       signal?.throwIfAborted();
       for await (const { type, payload } of readFrames(socket)) {
         if (type === EXEC_FRAME.stdout) yield payload;
+        else if (type === EXEC_FRAME.stderr) onProgress?.(progressOf(payload));
         else if (type === EXEC_FRAME.exit) return resultOf(node, payload) as VolumeResult<typeof name>;
       }
       throw new DavitError("unavailable", `the connection to ${node.name} ended during the operation`);
@@ -86,6 +90,11 @@ export async function runToCompletion<Result>(
     if (step.done === true) return step.value;
     await onOutput?.(step.value);
   }
+}
+
+function progressOf(payload: Uint8Array): BackupProgress {
+  const { doneBytes, totalBytes } = JSON.parse(new TextDecoder().decode(payload)) as BackupProgress;
+  return { doneBytes, totalBytes };
 }
 
 function resultOf(node: Node, payload: Uint8Array): unknown {

@@ -7,16 +7,10 @@ import { type MomentPlan, planMoment, settleMoment } from "#core/backups/moments
 import { checkForeignBackups } from "#core/backups/ownership.ts";
 import { beginBackup, heldUntilMs, planBackup, repositoryCreation, settleBackup } from "#core/backups/plan-backup.ts";
 import { isLossReported, isListingDue, type ListingAttempt } from "#core/backups/presence.ts";
-import { sftpNodeOf } from "#core/backups/repository-nodes.ts";
-import {
-  isRepositoryMissing,
-  failurePeriodOf,
-  backupRecordOf,
-  repositoryOf,
-  ownsRepository,
-} from "#core/backups/volume-backups.ts";
+import { isRepositoryMissing, backupRecordOf, repositoryOf, ownsRepository } from "#core/backups/volume-backups.ts";
 import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
 import type { NodeId, VolumeId } from "#core/base/ids.ts";
+import { storeSecret } from "#core/commands/access/secret-values.ts";
 import {
   claimRepository,
   recordRestoreStaged,
@@ -24,13 +18,7 @@ import {
   recordRunFailure,
   recordWaitReason,
 } from "#core/commands/backups/backup-results.ts";
-import {
-  repositoryAccess,
-  backupSecrets,
-  checkKeysAreNotEmpty,
-  ensureDefaultPassword,
-  isRandomPassword,
-} from "#core/commands/backups/backup-secrets.ts";
+import { repositoryAccess, ensureDefaultPassword, isRandomPassword } from "#core/commands/backups/backup-secrets.ts";
 import {
   outdatedNodeOf,
   readableRepositoryCandidates,
@@ -49,26 +37,26 @@ import {
   repositoryCheckKey,
 } from "#core/commands/backups/repository-checks.ts";
 import { recordVerification, verifyOptionsOf } from "#core/commands/backups/verification.ts";
+import { ChangeSet } from "#core/commands/base/change-set.ts";
 import type { CommandContext } from "#core/commands/base/command.ts";
+import type { IncomingSecret } from "#core/commands/checks/check-secrets.ts";
 import { backupHooksOf } from "#core/commands/volumes/volume-settings.ts";
-import { hasConfinedWriter } from "#core/facts/access/confined-stacks.ts";
-import { volumesUsingSecret } from "#core/facts/access/secret-users.ts";
 import { nodesAroundTasks, nodeName } from "#core/facts/nodes/nodes.ts";
 import { dataNodesOf, nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 import type { SecretValue } from "#core/model/access/secret.ts";
 import type { Volume } from "#core/model/records.ts";
 import {
+  type BackupProgress,
   type BackupRun,
   type BackupSource,
-  type FailedBackups,
   type Snapshot,
   type VolumeBackup,
   PASSWORD_SECRET,
 } from "#core/model/volumes/volume-backup.ts";
-import { applyChanges, copyState, type State, volumeByName } from "#core/model/world.ts";
+import { applyChanges, copyState, type State } from "#core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
-import type { BackupTarget } from "./clients/repository-client.ts";
+import { type ReadyBackup, sourceTargetOf, type Target, volumeTargetOf } from "./backup-targets.ts";
 import type { ResticClient } from "./clients/restic-client.ts";
 import { type ReadAtOneMoment, SharedMoments } from "./clients/shared-moments.ts";
 import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
@@ -91,10 +79,6 @@ const PERMANENT_ERRORS: ReadonlySet<ErrorCode> = new Set([
  */
 const NO_VOLUME_ID = "listings";
 
-type ReadyBackup = Extract<BackupReadiness, { kind: "proceed" }>;
-/** `repositoryAsWritten` is the repository's address as the user wrote it, before parsing. */
-type Target = BackupTarget & { readonly repositoryAsWritten: string };
-
 export type VolumeBackupControllerInput = {
   readonly slots: NodeSlots;
   readonly commandContext: () => CommandContext;
@@ -115,6 +99,7 @@ export class VolumeBackupController extends Controller {
   readonly #trials = new Map<VolumeId, AbortController>();
   /** When each volume's last backup was last looked for. Only a changed result is stored. */
   readonly #listings = new Map<VolumeId, ListingAttempt>();
+  readonly #progress = new Map<VolumeId, BackupProgress>();
   readonly #moments = new SharedMoments();
 
   constructor(context: ControllerContext, input: VolumeBackupControllerInput) {
@@ -159,6 +144,40 @@ export class VolumeBackupController extends Controller {
     return await this.#input.restic.listSnapshots(this.#sourceTarget(source, location, NO_VOLUME_ID), {
       withSizes: true,
     });
+  }
+
+  /** Lists the backups that a new volume would find. `newSecrets` are those that its deployment is going to store. */
+  async listEarlierSnapshots(
+    source: BackupSource,
+    nodeId: NodeId,
+    { newSecrets, signal }: { readonly newSecrets: readonly IncomingSecret[]; readonly signal: AbortSignal },
+  ): Promise<readonly Snapshot[]> {
+    const { queue, worldOf } = this.context;
+    const location = checkRepositoryReachable(worldOf(queue.state), nodeId, source.repository);
+    if (location.kind !== "proceed") throw new DavitError("unavailable", location.reason);
+    const hasDefaultPassword = source.password === PASSWORD_SECRET;
+    const state = this.#stateWithSecrets(hasDefaultPassword, newSecrets);
+    const target = this.#sourceTarget(source, location, NO_VOLUME_ID, state);
+    const snapshots = await this.#input.restic.listSnapshots({ ...target, signal });
+    // The password has opened these backups, and the restore that davit advises needs it.
+    if (snapshots.length > 0 && hasDefaultPassword) await this.#storeDefaultPassword({});
+    return snapshots;
+  }
+
+  /** Returns a copy of the state that is not saved. The default password exists only after the first backup. */
+  #stateWithSecrets(needsDefaultPassword: boolean, secrets: readonly IncomingSecret[] = []): State {
+    const { newPassword, commandContext } = this.#input;
+    const [state, changeSet] = [copyState(this.context.queue.state), new ChangeSet()];
+    for (const secret of secrets) storeSecret(state, secret, undefined, commandContext(), changeSet);
+    applyChanges(state, changeSet.finish(undefined).changes);
+    if (needsDefaultPassword)
+      applyChanges(state, ensureDefaultPassword(state, newPassword(PASSWORD_SECRET), commandContext()).changes);
+    return state;
+  }
+
+  /** Returns how far the volume's running backup has read its files, if its node has said so. */
+  progressOf(id: VolumeId): BackupProgress | undefined {
+    return this.#progress.get(id);
   }
 
   /**
@@ -212,7 +231,7 @@ export class VolumeBackupController extends Controller {
    */
   async #checkRepository(readiness: ReadyBackup): Promise<undefined> {
     const { queue, clock } = this.context;
-    const { restic, newPassword, commandContext } = this.#input;
+    const { restic } = this.#input;
     const { volume } = readiness;
     const [record, settingsKey = ""] = [
       backupRecordOf(queue.state, volume.id),
@@ -222,11 +241,7 @@ export class VolumeBackupController extends Controller {
     let failure: string | undefined;
     let hasEarlierBackups = false;
     try {
-      // The default password may not exist until the first backup generates it. In that case use a temporary one, in a
-      // copy of the state that is not saved.
-      const state = copyState(queue.state);
-      if (volume.backup?.password === undefined)
-        applyChanges(state, ensureDefaultPassword(state, newPassword(PASSWORD_SECRET), commandContext()).changes);
+      const state = this.#stateWithSecrets(volume.backup?.password === undefined);
       const snapshots = await restic.listSnapshots(this.#targetOf(readiness, state));
       const complete = snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
       failure = checkForeignBackups(record, { volume: volume.name, repository }, complete);
@@ -320,6 +335,7 @@ export class VolumeBackupController extends Controller {
     } finally {
       this.#restores.delete(id);
       this.#trials.delete(id);
+      this.#progress.delete(id);
     }
   }
 
@@ -363,7 +379,8 @@ export class VolumeBackupController extends Controller {
     const snapshots = inherited ?? (start.isSameData ? undefined : await restic.listSnapshots(target));
     const plan = planBackup(start, inherited, snapshots);
     const hasRecoveryPassword = inherited === undefined && record.lastBackup?.hasRecoveryPassword === true;
-    const claimed = { ...this.#targetOf(readiness), isNew: target.isNew };
+    const onProgress = (progress: BackupProgress): void => void this.#progress.set(volume.id, progress);
+    const claimed = { ...this.#targetOf(readiness), isNew: target.isNew, onProgress };
     const outcome = await restic.backUp(claimed, {
       hooks: backupHooksOf(queue.state, volume),
       repository: target.repositoryAsWritten,
@@ -381,7 +398,7 @@ export class VolumeBackupController extends Controller {
     const warnings = [...moment.warnings, ...outcome.warnings];
     const notes = [outcome.notes, otherNodesNote(queue.state, readiness), sameNodeNote(target), settled.notes].flat();
     const description = [describeNewData(outcome), ...moment.notes, ...notes].join("; ");
-    const usedSettings = repositoryAccess(target.repositoryAsWritten, volume);
+    const usedSettings = repositoryAccess(volume);
     const finished = { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
     const startsAgain = isLossReported(record) && inherited?.length === 0;
     const details = { origin, usedSettings, description, startsAgain, repositoryNodeId: target.repositoryNode?.id };
@@ -400,7 +417,7 @@ export class VolumeBackupController extends Controller {
     return [btoa(recoveryPassword(recoveryKey, volume.name)), ...(isRandom ? [defaultPassword] : [])];
   }
 
-  async #storeDefaultPassword({ backup }: Volume): Promise<void> {
+  async #storeDefaultPassword({ backup }: Pick<Volume, "backup">): Promise<void> {
     const { commandContext, newPassword } = this.#input;
     if (backup?.password !== undefined) return;
     const value = newPassword(PASSWORD_SECRET);
@@ -493,23 +510,8 @@ export class VolumeBackupController extends Controller {
     throw new DavitError("unavailable", reasons.join("; "));
   }
 
-  #targetOf({ volume, ...location }: ReadyBackup, state = this.context.queue.state): Target {
-    const record = backupRecordOf(state, volume.id);
-    const access = repositoryAccess(repositoryOf(volume, record) ?? "", volume);
-    const last = record.newerBackup ?? (record.lastBackup && { ...record.usedSettings, ...record.lastBackup });
-    const otherRepository = last?.repository === access.repository ? undefined : last?.repository;
-    const lastBackup = last && {
-      ...record.lastBackup,
-      ...(record.newerBackup && { mayBeOutdated: true as const }),
-      snapshot: last.snapshot,
-      atMs: last.atMs,
-      otherRepository,
-    };
-    const target = this.#sourceTarget({ ...access, volume: volume.name }, location, volume.id, state);
-    checkKeysAreNotEmpty(state, volume, target.secrets);
-    // A volume's own repository is trusted unless its stack has a confined token. One from `--from` may be anybody's.
-    const isUntrusted = target.isUntrusted === true && hasConfinedWriter(state, volume.stack);
-    return { ...target, lastBackup, isUntrusted };
+  #targetOf(readiness: ReadyBackup, state = this.context.queue.state): Target {
+    return volumeTargetOf({ state, decrypt: this.#input.decrypt }, readiness);
   }
 
   #sourceTarget(
@@ -518,21 +520,7 @@ export class VolumeBackupController extends Controller {
     volumeId: string,
     state = this.context.queue.state,
   ): Target {
-    const { node, repository, repositoryNode } = location;
-    return {
-      node,
-      volumeId,
-      sourceVolumeName: source.volume,
-      repository,
-      repositoryAsWritten: source.repository,
-      repositoryNode,
-      sftpNode: sftpNodeOf(state, repository),
-      failedBackups: failedBackupsOf(state, source.volume),
-      hasOldAgent: outdatedNodeOf(state, location) !== undefined,
-      isUntrusted: source.password !== PASSWORD_SECRET && (repository.kind === "s3" || repository.kind === "sftp"),
-      isPasswordInUse: volumesUsingSecret(state, source.password).length > 0,
-      secrets: backupSecrets(state, { name: source.volume, backup: source }, this.#input.decrypt),
-    };
+    return sourceTargetOf({ state, decrypt: this.#input.decrypt }, source, location, volumeId);
   }
 }
 
@@ -556,19 +544,6 @@ function sameNodeNote({ node, repository, repositoryNode, sftpNode }: Target): r
         `the backup is in a folder of ${node.name}, like the volume: unless that is a mounted share, both are lost with that node`,
       ]
     : [];
-}
-
-function failedBackupsOf(state: State, name: string): FailedBackups {
-  const volume = volumeByName(state, name);
-  if (volume === undefined) return { untaggedSnapshotIds: [] };
-  const record = backupRecordOf(state, volume.id);
-  const { lastBackup, inheritedSnapshot, untaggedSnapshotIds = [] } = record;
-  return {
-    volumeId: volume.id,
-    lastCompleteSnapshotId: inheritedSnapshot ?? lastBackup?.snapshot,
-    span: failurePeriodOf(record, volume.createdAtMs),
-    untaggedSnapshotIds,
-  };
 }
 
 /** The unit depends on the backup's size, so that a small backup does not look empty. */

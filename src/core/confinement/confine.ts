@@ -266,9 +266,10 @@ function pendingRunViolations(state: State, scope: StackScope, volume: Volume): 
 /** Whether the change names a repository, or requests a backup, a verification or a restore. */
 function usesRepository(before: State, change: Change): boolean {
   if (change.op !== "put" || change.kind !== "volumeBackup") return false;
-  const { id, repository, run } = change.record;
+  const { id, repository, login, run } = change.record;
   const stored = before.volumeBackup.get(id);
-  return repository !== stored?.repository || (run !== undefined && !deepEqual(run, stored?.run));
+  const isOtherPlace = repository !== stored?.repository || !deepEqual(login, stored?.login);
+  return isOtherPlace || (run !== undefined && !deepEqual(run, stored?.run));
 }
 
 /** Warns of each replaced version to which the planner will not return if the update fails. */

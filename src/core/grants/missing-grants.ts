@@ -16,7 +16,7 @@ import { matchesStack } from "../model/services/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { labelRule } from "./container-rules.ts";
 import { type RequiredGrant, requireGrant } from "./field-rules.ts";
-import { declaredNameRule, networkRule, repositoryRule, serviceRule, volumeRule } from "./spec-rules.ts";
+import { declaredNameRule, networkRule, loginRule, repositoryRule, serviceRule, volumeRule } from "./spec-rules.ts";
 import { fitsOneStack, StackScope } from "./stack-scope.ts";
 
 /** A required grant that the stack lacks. `where` names the service, volume, network or secret. */
@@ -66,12 +66,14 @@ export function unknownSecretViolations(state: State, scope: StackScope, volume:
  * lost the grant for the repository.
  */
 export function storedRepositoryViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
-  const { repository, usedSettings } = state.volumeBackup.get(volume.id) ?? {};
+  const { repository, login = {}, usedSettings } = state.volumeBackup.get(volume.id) ?? {};
   const repositories = volume.backup === undefined ? [repository ?? usedSettings?.repository ?? []].flat() : [];
   const remedy = `back it up to a granted repository with davit volume backup ${volume.name} --to PLACE`;
-  // A backup to the recorded repository gets no keys, even if the last backup had some.
-  const keys = repository === undefined ? (usedSettings ?? {}) : {};
-  const required = repositories.flatMap((one) => repositoryRule(one, scope, keys)).map((one) => ({ remedy, ...one }));
+  // A backup to the recorded repository gets only its own login, even if the last backup had another.
+  const keys = repository === undefined ? (usedSettings ?? {}) : login;
+  const required = repositories
+    .flatMap((one) => [...repositoryRule(one, scope, keys), ...loginRule(login, scope)])
+    .map((one) => ({ remedy, ...one }));
   return findMissingGrants(scope, `volume ${volume.name}`, required);
 }
 

@@ -24,7 +24,7 @@ import type {
 } from "../model/services/service-spec.ts";
 import type { UpdatePolicy } from "../model/services/update-policy.ts";
 import { parseRepository, S3_KEY_VARIABLES } from "../model/volumes/backup-repository.ts";
-import { PASSWORD_SECRET } from "../model/volumes/volume-backup.ts";
+import { type BackupLogin, PASSWORD_SECRET } from "../model/volumes/volume-backup.ts";
 import { containerRule, labelRule, own, reservedDnsNameRule } from "./container-rules.ts";
 import { each, fields, kinds, type RequiredGrant, refused, requireGrant } from "./field-rules.ts";
 import type { NamedKind } from "./owners.ts";
@@ -287,7 +287,7 @@ export const serviceRule = fields<ServiceSpec>({
 export function repositoryRule(
   repository: string,
   { grants }: StackScope,
-  keys: RepositoryKeys,
+  keys: BackupLogin,
 ): readonly RequiredGrant[] {
   const plain = repository.replace(/\/+$/, "");
   const granted = [plain, `${plain}/`].find((value) => grants.includes(grantOf("backup", value)));
@@ -298,15 +298,18 @@ export function repositoryRule(
   ];
 }
 
-type RepositoryKeys = Pick<BackupSpec, "sshKey" | "secretEnv">;
-
 /** Without a key, ssh and restic would use those of the node's root user, and restic also the node's role in a cloud. */
-function missingKeys(repository: string, { sshKey, secretEnv = {} }: RepositoryKeys): readonly RequiredGrant[] {
+function missingKeys(repository: string, { sshKey, secretEnv = {} }: BackupLogin): readonly RequiredGrant[] {
   const kind = parseRepository(repository)?.kind;
   if (kind === "sftp" && sshKey === undefined)
-    return [{ what: "has no key for its SFTP server", remedy: "set repository and ssh_key in x-davit.backup" }];
+    return [
+      {
+        what: "has no key for its SFTP server",
+        remedy: "set repository and ssh_key in x-davit.backup, or add --ssh-key to --to",
+      },
+    ];
   if (kind !== "s3" || S3_KEY_VARIABLES.every((variable) => variable in secretEnv)) return [];
-  const remedy = `set repository in x-davit.backup, and secret_env with ${S3_KEY_VARIABLES.join(" and ")}`;
+  const remedy = `set repository in x-davit.backup, and secret_env with ${S3_KEY_VARIABLES.join(" and ")}, or add --secret-env to --to`;
   return [{ what: "has no keys for its S3 store", remedy }];
 }
 
@@ -321,6 +324,19 @@ function backupSecretRule(name: string, scope: StackScope): readonly RequiredGra
   return own("secret")(name, scope).map((one) => ({ ...one, remedy }));
 }
 
+const LOGIN_RULES = {
+  secretEnv: (secrets: Readonly<Record<string, string>>, scope: StackScope) =>
+    Object.entries(secrets).flatMap(([variable, secret]) => [
+      ...(STORAGE_VARIABLES.test(variable)
+        ? []
+        : requireGrant(`sets the variable ${variable} for restic`, "privileged")),
+      ...backupSecretRule(secret, scope),
+    ]),
+  sshKey: backupSecretRule,
+};
+
+export const loginRule = fields<BackupLogin>(LOGIN_RULES);
+
 const backupRule = fields<BackupSpec>({
   repository: repositoryRule,
   schedule: scheduleRule,
@@ -332,14 +348,7 @@ const backupRule = fields<BackupSpec>({
   after: "allowed",
   pause: "allowed",
   password: backupSecretRule,
-  secretEnv: (secrets, scope) =>
-    Object.entries(secrets).flatMap(([variable, secret]) => [
-      ...(STORAGE_VARIABLES.test(variable)
-        ? []
-        : requireGrant(`sets the variable ${variable} for restic`, "privileged")),
-      ...backupSecretRule(secret, scope),
-    ]),
-  sshKey: backupSecretRule,
+  ...LOGIN_RULES,
 });
 
 /** The rule for the name of a volume, network or secret that the stack creates itself. */

@@ -1,7 +1,7 @@
 // Parses what restic 0.12 to 0.18 prints. Used by the agent, and by the coordinator on behalf of older agents. Pure.
 
 import { indicatesRepositoryDamage } from "../backups/volume-backups.ts";
-import type { Snapshot } from "../model/volumes/volume-backup.ts";
+import type { BackupProgress, Snapshot } from "../model/volumes/volume-backup.ts";
 import {
   BEFORE_SKIPPED_TAG,
   CONSISTENCY_PATTERN_PREFIX,
@@ -88,6 +88,15 @@ export function parseBackupSummary(output: string): {
     bytes: summary.total_bytes_processed,
     addedBytes: summary.data_added,
   };
+}
+
+/** Returns the last progress in a piece of the output of `restic backup --json`. restic leaves out counts of zero. */
+export function parseBackupProgress(output: string): BackupProgress | undefined {
+  const line = output.split("\n").findLast((one) => one.startsWith('{"message_type":"status"') && one.endsWith("}"));
+  if (line === undefined) return undefined;
+  const countOf = (name: string): number => Number(new RegExp(`[{,]"${name}":(\\d+)`).exec(line)?.[1] ?? 0);
+  const doneBytes = countOf("bytes_done");
+  return { doneBytes, totalBytes: Math.max(doneBytes, countOf("total_bytes")) };
 }
 
 /** Returns the cause of a failure as one line. Since 0.17, restic wraps the message in JSON if --json is given. */

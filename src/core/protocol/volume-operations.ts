@@ -1,6 +1,7 @@
 // Defines the long-running volume operations that the coordinator requests from agents. They share the endpoint
 // `volumeOperation`, which streams bytes in both directions and ends the operation when the connection closes. The first
-// input frame holds the request as JSON, and the exit frame holds the outcome.
+// input frame holds the request as JSON, and the exit frame holds the outcome. A frame of standard error holds the
+// progress of a backup as JSON. Earlier releases neither send nor read these.
 
 import type { ErrorCode, ErrorKind } from "../base/errors.ts";
 import { nodeSupports } from "../model/features.ts";

@@ -114,6 +114,31 @@ describe.each([
     state.volumeBackup.set(id, { id, usedSettings: { ...settings, repository, password: "ci_key" } });
     expect(await forbidden(request())).toContain(remedy);
   });
+
+  test("takes a login in the request, but only from the stack's own secrets", async () => {
+    const { ci, client, backend } = await withKey();
+    await deploy(ci, stack(MOUNTS_D, { volumes: { d: {} } }));
+    await client("PUT /v1/secrets/{name}", { name: "admin_key", body: { data: btoa("key") } });
+    backend.run(30_000);
+    const request = (caller: typeof ci, name?: string) => {
+      const secretEnv = { AWS_ACCESS_KEY_ID: name ?? "", AWS_SECRET_ACCESS_KEY: name ?? "" };
+      const login = repository.startsWith("s3:") ? { secretEnv } : { sshKey: name ?? "" };
+      return caller("POST /v1/volumes/{ref}/backup", { ref: "ci_d", body: { repository, ...(name && login) } });
+    };
+    for (const name of ["admin_key", "no_key"])
+      expect((await refusal(request(ci, name))).message).toContain(`there is no secret '${name}'`);
+    await request(client, "admin_key");
+    expect(await forbidden(request(ci))).toContain("admin_key");
+    expect((await request(ci, "ci_key")).run?.kind).toBe("backup");
+  });
+
+  test("is not looked for before a deployment, because the backups may be another stack's", async () => {
+    const { ci, client, backend } = await withKey();
+    backend.snapshotsOf = () => [{ id: "aa", atMs: 0 }];
+    const request = { name: "ci", body: { volumes: stack(MOUNTS_D, backup({ repository, ...keys })).volumes } };
+    expect(await client("POST /v1/stacks/{name}/earlier-backups", request)).toMatchObject([{ result: "found" }]);
+    expect(await ci("POST /v1/stacks/{name}/earlier-backups", request)).toEqual([]);
+  });
 });
 
 test("an empty key for S3 is refused only in a stack with a confined token", async () => {

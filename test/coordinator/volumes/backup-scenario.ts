@@ -9,7 +9,7 @@ import { createSecretEncrypter } from "#auth/secret-values.ts";
 import type { BackupTarget } from "#coordinator/volumes/clients/repository-client.ts";
 import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
 import { VolumeBackupController } from "#coordinator/volumes/volume-backup-controller.ts";
-import { backUpVolume } from "#core/commands/backups/volume-backups.ts";
+import { type BackUpInput, backUpVolume } from "#core/commands/backups/volume-backups.ts";
 import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import type { Snapshot, VolumeBackup } from "#core/model/volumes/volume-backup.ts";
 import type { State, World } from "#core/model/world.ts";
@@ -32,6 +32,9 @@ export class Scenario {
   /** The folders in which a repository exists, and what the last restore has read. */
   readonly repositories = new Set<string>();
   readonly snapshots: Snapshot[] = [];
+  /** The secrets of each attempt to create or list a repository. */
+  readonly logins: Pick<BackupTarget, "repository" | "secrets">[] = [];
+  loginError: string | undefined;
   refusesEmpty = false;
   readsAllFiles: boolean | undefined;
   volumeBytes = 5;
@@ -74,15 +77,18 @@ export class Scenario {
       newPassword: (name) => createSecretEncrypter(KEY)(name, new Uint8Array(randomBytes(8))),
       restic: {
         requireInstalled: () => Promise.reject(new Error("restic is not installed")),
-        createRepository: async ({ repository }) => {
+        createRepository: async ({ repository, secrets }) => {
+          this.logins.push({ repository, secrets });
+          if (this.loginError !== undefined) throw new Error(this.loginError);
           if ("path" in repository) this.repositories.add(repository.path);
         },
         backUp: async (
-          { secrets },
+          { secrets, onProgress },
           { retentionPolicy, refuseIfEmpty, keepsAllUntilMs, recoveryPasswords = [], readsAllFiles, heldUntilMs },
         ) => {
           this.snapshots.push({ id: `a${this.snapshots.length}`, atMs: this.clock.nowMs(), bytes: 5 });
           this.refusesEmpty = refuseIfEmpty;
+          onProgress?.({ doneBytes: 2, totalBytes: 5 });
           this.readsAllFiles = readsAllFiles;
           this.keptIds = this.snapshots
             .filter(({ atMs }) => atMs <= (keepsAllUntilMs ?? -Infinity))
@@ -110,7 +116,8 @@ export class Scenario {
           await call("restore", target.secrets);
           return { id: "aa", atMs: 0 };
         },
-        listSnapshots: async ({ repository }) => {
+        listSnapshots: async ({ repository, secrets }) => {
+          this.logins.push({ repository, secrets });
           if ("path" in repository && this.repositories.has(repository.path)) return this.snapshots;
           throw new Error(this.listingError);
         },
@@ -127,6 +134,10 @@ export class Scenario {
     return this.#part.listSnapshots(this.record.id, node?.id ?? expect.fail("no node"), { mayInstall });
   }
 
+  get controller(): VolumeBackupController {
+    return this.#part;
+  }
+
   get record(): VolumeBackup {
     return [...this.shop.world.state.volumeBackup.values()][0] ?? expect.fail("no record");
   }
@@ -137,7 +148,7 @@ export class Scenario {
   }
 
   /** Requests a backup and returns its error, or "" if it succeeds. */
-  async backUp(options: { readonly repository?: string; readonly force?: true } = {}): Promise<string> {
+  async backUp(options: Omit<BackUpInput, "ref" | "worldOf"> = {}): Promise<string> {
     this.shop.run(backUpVolume({ ref: "data", repository: "/mnt", worldOf: this.worldOf, ...options }));
     await this.run();
     return this.record.lastFailures?.backup?.message ?? "";

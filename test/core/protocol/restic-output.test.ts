@@ -1,7 +1,7 @@
 // Tests how restic's error output becomes one line, and how its snapshots are read.
 
 import { expect, test } from "vitest";
-import { describeResticFailure, parseSnapshots } from "#core/protocol/restic-output.ts";
+import { describeResticFailure, parseBackupProgress, parseSnapshots } from "#core/protocol/restic-output.ts";
 import { runCaptured } from "#workers/agent/volumes/backup/backup-host.ts";
 
 test("a missing file of the repository is named, although many errors about restored files follow", async () => {
@@ -28,4 +28,24 @@ test.each([
 ])("only a checked snapshot shows one moment: %s", (_, excludes, tags, fields) => {
   const output = JSON.stringify([{ short_id: "aa", time: "9", excludes, tags }]);
   expect(parseSnapshots(output, Number)).toEqual([{ id: "aa", atMs: 9, ...fields }]);
+});
+
+const STATUS = '{"message_type":"status","percent_done":0.5,"total_bytes":900,"bytes_done":450,"current_files":["/a"]}';
+
+test.each([
+  [`{"message_type":"status","percent_done":0}\n${STATUS}\n`, { doneBytes: 450, totalBytes: 900 }],
+  ['{"message_type":"status","percent_done":0,"total_bytes":7}\n', { doneBytes: 0, totalBytes: 7 }],
+  ['{"message_type":"status","total_bytes":7,"bytes_done":9}\n', { doneBytes: 9, totalBytes: 9 }],
+  [
+    `${JSON.stringify({ message_type: "status", current_files: [',"bytes_done":5'] })}\n`,
+    { doneBytes: 0, totalBytes: 0 },
+  ],
+  ['{"message_type":"summary","total_bytes_processed":900}\n', undefined],
+])("the progress in %j is %j", (output, progress) => {
+  expect(parseBackupProgress(output)).toEqual(progress);
+});
+
+test("a line of progress that is cut anywhere gives no figures", () => {
+  for (let at = 1; at < STATUS.length; at++)
+    expect([STATUS.slice(0, at), STATUS.slice(at)].map(parseBackupProgress)).toEqual([undefined, undefined]);
 });

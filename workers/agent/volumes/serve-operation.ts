@@ -3,6 +3,7 @@
 
 import { type Duplex, PassThrough } from "node:stream";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { BackupProgress } from "#core/model/volumes/volume-backup.ts";
 import { UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
 import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
 import type { VolumeOperationName, VolumeOperationOutcome } from "#core/protocol/volume-operations.ts";
@@ -54,11 +55,16 @@ export async function serveVolumeOperation(
       await writeWithBackpressure(socket, frame);
     }
   };
+  const reportProgress = (progress: BackupProgress): void => {
+    if (socket.writable && !socket.writableNeedDrain)
+      socket.write(encodeExecFrame(EXEC_FRAME.stderr, Buffer.from(JSON.stringify(progress))));
+  };
+  const context = { ...host, input, output, reportProgress, signal: abort.signal };
   const outcome = await request
     .then((json) => {
       const fields = JSON.parse(json) as PassOptions;
       const onProgramStart = fields.isFinal === true ? undefined : host.lowerPriority;
-      return observePrograms(onProgramStart, () => operation({ ...host, input, output, signal: abort.signal }, fields));
+      return observePrograms(onProgramStart, () => operation(context, fields));
     })
     .then((result): VolumeOperationOutcome => ({ result }), toFailure);
   input.destroy();

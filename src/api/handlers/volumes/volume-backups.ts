@@ -3,6 +3,7 @@
 import { isAllowed } from "#auth/roles.ts";
 import type * as contract from "#contract/volumes/backups.ts";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "#contract/volumes/backups.ts";
+import { secretNamesOf } from "#core/backups/login.ts";
 import {
   isRepositoryMissing,
   isSameSnapshot,
@@ -13,6 +14,7 @@ import {
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { findSecretByName } from "#core/commands/access/secret-values.ts";
 import { resolveBackupSource } from "#core/commands/backups/backup-sources.ts";
 import { chooseReaderNode } from "#core/commands/backups/due-backups.ts";
 import {
@@ -29,7 +31,7 @@ import type { Command } from "#core/commands/base/command.ts";
 import { ifUnchanged } from "#core/commands/base/if-match.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import type { Node, Volume } from "#core/model/records.ts";
-import type { BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
+import type { BackupLogin, BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
 import type { State, World } from "#core/model/world.ts";
 import type { Backend } from "../../backend/backend.ts";
 import { type Handlers, mutate, refuseIfConfined, requireStackAccess } from "../../server/bind.ts";
@@ -38,6 +40,7 @@ import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { toIsoTime } from "../../views/base/view-helpers.ts";
 import { volumeBackupView } from "../../views/volumes/backup-views.ts";
+import { findEarlierBackups } from "./earlier-backups.ts";
 
 export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -56,7 +59,10 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
   };
   return {
     "POST /v1/volumes/{ref}/backup": ({ params, body, ...request }) =>
-      runCommand(request, "volume.backup", params.ref, (ref) => backUpVolume({ ref, worldOf, ...body })),
+      runCommand(request, "volume.backup", params.ref, (ref) => {
+        checkSecretsExist(backend.world().state, params.ref, body);
+        return backUpVolume({ ref, worldOf, ...body });
+      }),
     "POST /v1/volumes/{ref}/backup/verify": ({ params, ...request }) =>
       runCommand(request, "volume.verify_backup", params.ref, (ref) => verifyBackup({ ref, worldOf })),
     "POST /v1/volumes/{ref}/restore": async ({ params: { ref }, body, ...request }) => {
@@ -86,6 +92,8 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
       );
       return volumeBackupView(backend.world().state, result) ?? {};
     },
+    "POST /v1/stacks/{name}/earlier-backups": ({ params, body, actor }) =>
+      findEarlierBackups(deps, actor, params.name, body),
     "DELETE /v1/volumes/{ref}/restore": ({ params, ...request }) =>
       runCommand(request, "volume.cancel_restore", params.ref, cancelRestore),
     "GET /v1/volumes/{ref}/snapshots": ({ params, query, actor }) => snapshotViews(deps, actor, params.ref, query.node),
@@ -94,6 +102,15 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
         snapshotView,
       ),
   };
+}
+
+/** `state` is what the caller may see. A command sees all secrets, and would tell a confined token which ones exist. */
+function checkSecretsExist(state: State, volume: string, login: BackupLogin): void {
+  const missing = secretNamesOf(login).find((name) => findSecretByName(state, name) === undefined);
+  if (missing === undefined) return;
+  throw new DavitError("not_found", `cannot back up ${volume}: there is no secret '${missing}'`, {
+    hint: "name a secret, not a file or a value. To store one: davit secret create NAME FILE",
+  });
 }
 
 /** A restore may wait for hours. So `deletePrevious` covers only the data that the node has now. */

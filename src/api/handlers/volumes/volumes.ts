@@ -26,7 +26,11 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
     "GET /v1/volumes": () => volumeViews(backend.world().state),
     "GET /v1/volumes/{ref}": ({ params }) => {
       const { state } = backend.world();
-      return volumeView(state, findByNameOrId("volume", state.volume.values(), params.ref));
+      const volume = findByNameOrId("volume", state.volume.values(), params.ref);
+      const view = volumeView(state, volume);
+      const { run } = view.backup ?? {};
+      const progress = run?.kind === "backup" ? backend.backupProgress(volume.id) : undefined;
+      return run && progress ? { ...view, backup: { ...view.backup, run: { ...run, progress } } } : view;
     },
     "DELETE /v1/volumes/{ref}": async ({ params, query, actor, ifMatch }) => {
       const { id, name, stack, external } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);

@@ -22,6 +22,7 @@ import { parseDuration } from "../../base/durations.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { waitForOperation } from "../../base/poll.ts";
 import { completeNodeNames, VOLUME_REF } from "../../base/refs.ts";
+import { ProgressLine } from "../../operations/volumes/progress-line.ts";
 import { printTransferOutcome } from "../../operations/volumes/wait-for-transfer.ts";
 import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
 import { renderTable, tableWidth, truncate } from "../../render/table.ts";
@@ -43,10 +44,7 @@ export const NODE_FLAG = {
   proposeCompletions: completeNodeNames,
 } as const;
 
-export const SOURCE_FLAGS = {
-  from: stringFlag("PLACE", "read this repository; the volume need not exist"),
-  fromVolume: stringFlag("NAME", "read the backups that were made under this volume name"),
-  passwordSecret: stringFlag("SECRET", "secret with the repository's password"),
+const LOGIN_FLAGS = {
   sshKey: stringFlag("SECRET", "secret with the private key for an SFTP server"),
   secretEnv: {
     kind: "parsed",
@@ -58,12 +56,19 @@ export const SOURCE_FLAGS = {
   },
 } as const;
 
-export type SourceFlags = {
+export const SOURCE_FLAGS = {
+  from: stringFlag("PLACE", "read this repository; the volume need not exist"),
+  fromVolume: stringFlag("NAME", "read the backups that were made under this volume name"),
+  passwordSecret: stringFlag("SECRET", "secret with the repository's password"),
+  ...LOGIN_FLAGS,
+} as const;
+
+type LoginFlags = { readonly sshKey?: string; readonly secretEnv?: readonly (readonly [string, string])[] };
+
+export type SourceFlags = LoginFlags & {
   readonly from?: string;
   readonly fromVolume?: string;
   readonly passwordSecret?: string;
-  readonly sshKey?: string;
-  readonly secretEnv?: readonly (readonly [string, string])[];
 };
 
 function parseSecretVariable(text: string): readonly [string, string] {
@@ -73,21 +78,21 @@ function parseSecretVariable(text: string): readonly [string, string] {
 }
 
 /** Returns the backup source that --from and its related flags describe, or undefined if none of them is set. */
-export function sourceOf({
-  from,
-  fromVolume,
-  passwordSecret,
-  sshKey,
-  secretEnv = [],
-}: SourceFlags): BackupSourceRequest | undefined {
+export function sourceOf({ from, fromVolume, passwordSecret, ...flags }: SourceFlags): BackupSourceRequest | undefined {
   const source = {
     ...optionalField("repository", from),
     ...optionalField("volume", fromVolume),
     ...optionalField("password", passwordSecret),
+    ...loginOfFlags(flags),
+  };
+  return Object.keys(source).length === 0 ? undefined : source;
+}
+
+function loginOfFlags({ sshKey, secretEnv = [] }: LoginFlags): Pick<BackupSourceRequest, "sshKey" | "secretEnv"> {
+  return {
     ...optionalField("sshKey", sshKey),
     ...(secretEnv.length === 0 ? {} : { secretEnv: Object.fromEntries(secretEnv) }),
   };
-  return Object.keys(source).length === 0 ? undefined : source;
 }
 
 /**
@@ -106,7 +111,8 @@ export function rethrowWithFromFlagHint(command: string): (error: unknown) => ne
 }
 
 export type BackupWaitFlags = { readonly detach: boolean; readonly timeout: number };
-type BackupFlags = BackupWaitFlags & { readonly to?: string; readonly verify: boolean; readonly force: boolean };
+type BackupFlags = BackupWaitFlags &
+  LoginFlags & { readonly to?: string; readonly verify: boolean; readonly force: boolean };
 
 /** davit volume backup VOLUME */
 export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
@@ -120,8 +126,9 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
     flags: {
       to: stringFlag(
         "PLACE",
-        "backup repository: NODE:/PATH, /PATH, sftp:USER@HOST:/PATH or s3:https://HOST/BUCKET; later backups also use it",
+        "backup repository: NODE:/PATH, /PATH, sftp:USER@HOST:/PATH or s3:https://HOST/BUCKET; later backups also use it, and its login",
       ),
+      ...LOGIN_FLAGS,
       verify: booleanFlag(
         "verify the newest backup instead: restore it beside the volume, compare them, start the service's image on the restored data, and delete that data",
       ),
@@ -135,7 +142,10 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
     if (verify && force) throw new DavitError("invalid_input", "--force has no meaning with --verify");
     if (verify && to !== undefined)
       printInfo(this, "warning: --to has no effect with --verify, which tests the last backup and makes no new one");
-    const body = { ...optionalField("repository", to), ...(force ? { force } : {}) };
+    const login = loginOfFlags(flags);
+    if (verify && Object.keys(login).length > 0)
+      throw new DavitError("invalid_input", "--verify uses the login of the last backup, and takes no other");
+    const body = { ...optionalField("repository", to), ...login, ...(force ? { force } : {}) };
     const client = await this.client();
     const requested = verify
       ? await client("POST /v1/volumes/{ref}/backup/verify", { ref })
@@ -264,8 +274,14 @@ export async function waitForRun(
   const client = await context.client();
   const hasRunEnded = (current: VolumeBackupView): boolean =>
     current.run === undefined || (current.run.id !== requested.run?.id && !isReplacedByBackup(requested, current));
+  const progress = new ProgressLine(context);
   const backup = await waitForOperation<VolumeBackupView>(context, {
-    read: async () => (await client("GET /v1/volumes/{ref}", { ref })).backup ?? {},
+    read: async () => {
+      const { backup: current = {} } = await client("GET /v1/volumes/{ref}", { ref });
+      progress.show(hasRunEnded(current) ? undefined : describeProgress(ref, current.run));
+      return current;
+    },
+    print: (line) => progress.print(line),
     isDone: hasRunEnded,
     describe: ({ run }) => (run?.message === undefined ? undefined : `${ref}: waiting: ${run.message}`),
     timeoutMs: flags.timeout,
@@ -282,6 +298,13 @@ export async function waitForRun(
   if (failure === undefined) return true;
   const advice = failureAdvice(failure, ref, backup.repository);
   throw new DavitError("storage_failed", `${failure.kind} of ${ref}: ${failure.message}`, advice);
+}
+
+function describeProgress(volume: string, run: VolumeBackupView["run"]): string | undefined {
+  if (run?.kind !== "backup" || (run.message !== undefined && run.progress === undefined)) return undefined;
+  if (run.progress === undefined) return `${volume}: backing up`;
+  const { doneBytes, totalBytes } = run.progress;
+  return `${volume}: backing up, ${formatBytes(doneBytes)} of ${formatBytes(totalBytes)} read`;
 }
 
 function failureAdvice(

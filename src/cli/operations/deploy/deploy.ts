@@ -65,6 +65,9 @@ export async function deployStack(
   const body = await withoutUnsupportedFields(client, { ...stack, project, ...(source && { source }) });
   const lifetime = await lifetimeQuery(client, flags.expires);
   printTargetCluster(context);
+  // A preview is meant to start empty.
+  if (flags.expires === undefined && body.volumes.some(({ backup }) => backup !== undefined))
+    await (await import("./earlier-backups.ts")).confirmEarlierBackups(context, body, flags);
   const warnAboutVolumes = await createVolumeWarner(context, stack);
   const query = { name: stack.name, partial: isPartial, ...(flags.pull === true ? { pull: true } : {}), ...lifetime };
   const withConsent = createDatabaseConsent(context, flags.yes === true || flags.dryRun);
@@ -81,6 +84,27 @@ export async function deployStack(
   if (flags.dryRun) return servicesBefore;
   // Also wait for the removal of services that are no longer in the file.
   const servicesAfter = await servicesAfterChange(context, stack.name, "the deployment");
+  const awaitedServices = awaitedServicesOf(loaded, plan, servicesBefore, servicesAfter);
+  // The tasks that start after an import are not monitored. Those of a restart are, so a crash fails the deployment.
+  const toRestart = awaitedServices.filter(({ name }) => flags.forceRecreate === true || editedNames.includes(name));
+  awaitedServices.push(...(await restartUnchanged(context, plan, toRestart)));
+  const awaitedById = new Map(awaitedServices.map((service) => [service.id, service]));
+  const progress = await waitForDeployment(context, plan, [...awaitedById.values()], flags, editedNames.length > 0);
+  if (flags.detach || isDetached(context)) return servicesAfter;
+  await checkEdits();
+  await warnAboutVolumes(plan, true);
+  await printPorts(context, servicesAfter, plan);
+  const result = { stack, isPartial, services: servicesAfter, progress };
+  if (startedAtMs !== undefined) printInfo(context, renderResult(result, context.nowMs() - startedAtMs));
+  return servicesAfter;
+}
+
+function awaitedServicesOf(
+  { stack, isPartial = false }: LoadedStack,
+  plan: DeployView,
+  servicesBefore: readonly ServiceView[],
+  servicesAfter: readonly ServiceView[],
+): AwaitedService[] {
   const isInFile = ({ name }: AwaitedService): boolean => stack.services.some((spec) => spec.name === name);
   const withExpectedVersions = servicesAfter.filter(isInFile).map((service): AwaitedService => {
     // If the deployment did not change a service, the wait also accepts a rollback to the version that the service had
@@ -94,19 +118,7 @@ export async function deployStack(
     return { ...(before && withAcceptedVersion(before)), ...withExpectedVersion(service), startsNoRun };
   });
   const services = new Map([...servicesBefore, ...withExpectedVersions].map((service) => [service.id, service]));
-  const awaitedServices = [...services.values()].filter((service) => !isPartial || isInFile(service));
-  // The tasks that start after an import are not monitored. Those of a restart are, so a crash fails the deployment.
-  const toRestart = awaitedServices.filter(({ name }) => flags.forceRecreate === true || editedNames.includes(name));
-  awaitedServices.push(...(await restartUnchanged(context, plan, toRestart)));
-  const awaitedById = new Map(awaitedServices.map((service) => [service.id, service]));
-  const progress = await waitForDeployment(context, plan, [...awaitedById.values()], flags, editedNames.length > 0);
-  if (flags.detach || isDetached(context)) return servicesAfter;
-  await checkEdits();
-  await warnAboutVolumes(plan, true);
-  await printPorts(context, servicesAfter, plan);
-  const result = { stack, isPartial, services: servicesAfter, progress };
-  if (startedAtMs !== undefined) printInfo(context, renderResult(result, context.nowMs() - startedAtMs));
-  return servicesAfter;
+  return [...services.values()].filter((service) => !isPartial || isInFile(service));
 }
 
 /** Sends the folders first, so that new tasks and migrations see the edited files. Names the services that got an import. */

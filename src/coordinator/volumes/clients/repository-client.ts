@@ -6,7 +6,7 @@ import { posix } from "node:path";
 import { PassThrough } from "node:stream";
 import type { Node } from "#core/model/records.ts";
 import type { BackupRepository } from "#core/model/volumes/backup-repository.ts";
-import type { BackupStorage, FailedBackups, VolumeBackup } from "#core/model/volumes/volume-backup.ts";
+import type { BackupProgress, BackupStorage, FailedBackups, VolumeBackup } from "#core/model/volumes/volume-backup.ts";
 import type {
   BackupFolderResponse,
   RepositoryAccess,
@@ -67,6 +67,7 @@ export type BackupTarget = {
   readonly isUntrusted?: boolean;
   /** Aborting this signal ends the running operation, and keeps further ones from starting. */
   readonly signal?: AbortSignal;
+  readonly onProgress?: (progress: BackupProgress) => void;
 };
 
 export type RunRestic = <Name extends ResticOperation>(
@@ -96,10 +97,8 @@ export type RepositoryClient = {
   readonly newestCommonFormat: (nodes: readonly Node[]) => Promise<number>;
 };
 
-export function createRepositoryClient(
-  { shell, operations, peerPipe }: CopyTransports,
-  runOnOldAgent: RunRestic,
-): RepositoryClient {
+export function createRepositoryClient(transports: CopyTransports, runOnOldAgent: RunRestic): RepositoryClient {
+  const { shell, operations } = transports;
   /**
    * The restic installations in progress, by node ID. Callers share them, because a repository check and the first
    * backup often need restic at the same time.
@@ -114,27 +113,8 @@ export function createRepositoryClient(
       return installation;
     },
     requireInstalled: (node) => requireRestic(shell(node), node.name),
-    run: async <Name extends ResticOperation>(target: BackupTarget, name: Name, input: ResticInput<Name>) => {
-      if (target.hasOldAgent === true) return await runOnOldAgent(target, name, input);
-      const { node, repositoryNode, signal } = target;
-      const access = repositoryAccessOf(target);
-      const request = (peer?: PeerRoute): VolumeRequest<Name> => ({ access, input, peer }) as VolumeRequest<Name>;
-      const backupFolder =
-        name === "createSnapshot" && access.location.kind === "peer" ? access.location.path : undefined;
-      const result =
-        access.location.kind !== "peer" || repositoryNode === undefined
-          ? operations.call(node, name, request(), { signal })
-          : peerPipe(
-              { node, start: (peer, options) => operations.stream(node, name, request(peer), options) },
-              {
-                node: repositoryNode,
-                start: (listener, options) =>
-                  operations.stream(repositoryNode, "serveSftp", { listener, backupFolder }, options),
-              },
-              signal,
-            );
-      return await result;
-    },
+    run: (target, name, input) =>
+      target.hasOldAgent === true ? runOnOldAgent(target, name, input) : runOnAgent(transports, target, name, input),
     init: async (target, format) => {
       const { node, repositoryNode = node, hasOldAgent } = target;
       const [access, input] = [repositoryAccessOf(target), { format }];
@@ -153,6 +133,34 @@ export function createRepositoryClient(
     storageOf: (target) => storageOf(operations, target).catch(() => undefined),
     newestCommonFormat: (nodes) => newestCommonFormat(nodes.map(shell)),
   };
+}
+
+async function runOnAgent<Name extends ResticOperation>(
+  { operations, peerPipe }: CopyTransports,
+  target: BackupTarget,
+  name: Name,
+  input: ResticInput<Name>,
+): Promise<ResticResult<Name>> {
+  const { node, repositoryNode, signal, onProgress } = target;
+  const access = repositoryAccessOf(target);
+  const request = (peer?: PeerRoute): VolumeRequest<Name> => ({ access, input, peer }) as VolumeRequest<Name>;
+  const backupFolder = name === "createSnapshot" && access.location.kind === "peer" ? access.location.path : undefined;
+  const result =
+    access.location.kind !== "peer" || repositoryNode === undefined
+      ? operations.call(node, name, request(), { signal, onProgress })
+      : peerPipe(
+          {
+            node,
+            start: (peer, options) => operations.stream(node, name, request(peer), { ...options, onProgress }),
+          },
+          {
+            node: repositoryNode,
+            start: (listener, options) =>
+              operations.stream(repositoryNode, "serveSftp", { listener, backupFolder }, options),
+          },
+          signal,
+        );
+  return await result;
 }
 
 function momentsOn(operations: VolumeOperations, node: Node): HoldMoment {

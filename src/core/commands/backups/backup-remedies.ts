@@ -3,6 +3,7 @@
 // repeat the backup. Pure.
 
 import { reportedHoldsOf } from "../../backups/holds.ts";
+import { loginFlags } from "../../backups/login.ts";
 import { missingBackupSecrets } from "../../backups/settings-errors.ts";
 import {
   addRepositoryNodeRemedy,
@@ -14,7 +15,7 @@ import {
 import { quoteWord } from "../../base/shell-word.ts";
 import type { Volume } from "../../model/records.ts";
 import { parseRepository } from "../../model/volumes/backup-repository.ts";
-import type { BackupFailureText, RestoreRequest, RunFailure } from "../../model/volumes/volume-backup.ts";
+import type { BackupFailureText, BackupSource, RestoreRequest, RunFailure } from "../../model/volumes/volume-backup.ts";
 import type { State } from "../../model/world.ts";
 import { mayBeOtherStacksBackups } from "./earlier-backups-advice.ts";
 import { repositoryCheckFailure } from "./repository-checks.ts";
@@ -72,15 +73,17 @@ function refusalRemedy(state: State, volume: Volume, failure: BackupFailureText)
 }
 
 /** Leaves out `--delete-previous`, because the volume may have been written to since. */
-function restoreCommand(state: State, { name }: Volume, { snapshot, nodeId, source }: RestoreRequest): string {
+export function restoreCommand(
+  state: State,
+  { name }: Pick<Volume, "name">,
+  { snapshot, nodeId, source }: Omit<RestoreRequest, "source"> & { readonly source?: Partial<BackupSource> },
+): string {
   const flags = [
     ["--snapshot", snapshot === "latest" ? undefined : snapshot],
     ["--node", state.node.get(nodeId ?? "")?.name],
     ["--from", source?.repository],
     ["--from-volume", source?.volume === name ? undefined : source?.volume],
     ["--password-secret", source?.password],
-    ["--ssh-key", source?.sshKey],
-    ...Object.entries(source?.secretEnv ?? {}).map((pair) => ["--secret-env", pair.join("=")]),
   ].flatMap(([flag, value]) => (value === undefined ? [] : `${flag} ${quoteWord(value)}`));
-  return ["davit volume restore", name, ...flags].join(" ");
+  return ["davit volume restore", name, ...flags, ...loginFlags(source ?? {})].join(" ");
 }

@@ -3,6 +3,7 @@
 
 import type { ErrorKind } from "#contract/base/constants.ts";
 import { lastBackupWarnings } from "../../backups/holds.ts";
+import { missingLoginAdvice } from "../../backups/login.ts";
 import { putBackupRecord, releaseBackupRepositories, withOwnedRepository } from "../../backups/ownership.ts";
 import {
   DAMAGE_ADVICE,
@@ -287,7 +288,7 @@ export function recordWaitReason(id: VolumeId, runId: BackupRun["id"], message: 
  */
 export function recordRunFailure(
   { id, runId, nowMs }: FinishedRun,
-  message: string,
+  reason: string,
   isPermanent: boolean,
   errorKind?: ErrorKind,
 ): Update {
@@ -305,7 +306,10 @@ export function recordRunFailure(
       : { fromMs: earlierFailurePeriod?.fromMs ?? run.requestedAtMs, untilMs: nowMs };
     const before = run.kind === "backup" && failurePeriod !== undefined ? { ...stored, failurePeriod } : stored;
     const failures = (run.failures ?? 0) + 1;
-    if (!isPermanent && failures < MAX_FAILURES)
+    const advice = madeNoSnapshot && !isPermanent && volume ? missingLoginAdvice(volume, stored) : undefined;
+    const message =
+      advice === undefined ? reason : `davit has no login for this server. ${advice}. The error was: ${reason}`;
+    if (!isPermanent && advice === undefined && failures < MAX_FAILURES)
       return outcomeOf(undefined, [putBackupRecord({ ...before, run: { ...run, failures, message } })]);
     const rest = withoutRun(before, runId, run.kind);
     // A restore that is refused at its first attempt has deleted nothing. The exception is a snapshot that davit did

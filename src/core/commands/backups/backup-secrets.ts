@@ -1,6 +1,7 @@
 // Resolves the passwords and keys for volume backups, which are stored as cluster secrets. If a user sets no repository
 // password, davit generates one shared default, which `davit backup` saves with the coordinator's state. Pure.
 
+import { loginOf } from "../../backups/login.ts";
 import { DavitError } from "../../base/errors.ts";
 import { hasConfinedWriter } from "../../facts/access/confined-stacks.ts";
 import { hasBackupsEncryptedWith } from "../../facts/access/secret-users.ts";
@@ -60,17 +61,11 @@ function passwordSecretOf({ backup }: Pick<Volume, "backup">): string {
 }
 
 /**
- * Returns the settings that a later restore needs to read backups from `repository`. They are stored in the backup
+ * Returns the settings that a later restore needs to read the volume's next backup. They are stored in the backup
  * record's `usedSettings` field.
  */
-export function repositoryAccess(repository: string, volume: Volume): NonNullable<VolumeBackup["usedSettings"]> {
-  const { secretEnv, sshKey } = volume.backup ?? {};
-  return {
-    repository,
-    password: passwordSecretOf(volume),
-    ...(secretEnv === undefined ? {} : { secretEnv }),
-    ...(sshKey === undefined ? {} : { sshKey }),
-  };
+export function repositoryAccess(volume: Pick<Volume, "backup">): NonNullable<VolumeBackup["usedSettings"]> {
+  return { repository: volume.backup?.repository ?? "", password: passwordSecretOf(volume), ...loginOf(volume.backup) };
 }
 
 /** Returns the environment variables for restic, with Base64 values. Throws `not_found` if a secret is missing. */

@@ -5,7 +5,7 @@ import { DavitError } from "../../base/errors.ts";
 import type { Volume } from "../../model/records.ts";
 import { VOLUME_NAME } from "../../model/services/mounts.ts";
 import { parseRepository, REPOSITORY_FORMS } from "../../model/volumes/backup-repository.ts";
-import { type BackupSource, PASSWORD_SECRET } from "../../model/volumes/volume-backup.ts";
+import { type BackupLogin, type BackupSource, PASSWORD_SECRET } from "../../model/volumes/volume-backup.ts";
 import { type State, volumeByName } from "../../model/world.ts";
 import { VARIABLE_NAME_PATTERN } from "../checks/check-backups.ts";
 
@@ -30,7 +30,7 @@ export function resolveBackupSource(state: State, name: string, input: BackupSou
     throw invalidInputError("the backup repository is not known", "name it with --from PLACE");
   if (parseRepository(repository) === undefined)
     throw invalidInputError(`'${repository}' is not a valid backup repository`, `write one of ${REPOSITORY_FORMS}`);
-  const badVariable = Object.keys(secretEnv ?? {}).find((variable) => !VARIABLE_NAME_PATTERN.test(variable));
+  const badVariable = invalidVariableOf({ secretEnv: secretEnv ?? {} });
   if (badVariable !== undefined)
     throw invalidInputError(`'${badVariable}' is not a variable name`, "write VARIABLE=SECRET");
   return {
@@ -40,6 +40,10 @@ export function resolveBackupSource(state: State, name: string, input: BackupSou
     ...(secretEnv === undefined ? {} : { secretEnv }),
     ...(sshKey === undefined ? {} : { sshKey }),
   };
+}
+
+export function invalidVariableOf({ secretEnv = {} }: BackupLogin): string | undefined {
+  return Object.keys(secretEnv).find((variable) => !VARIABLE_NAME_PATTERN.test(variable));
 }
 
 /**

@@ -2,6 +2,7 @@
 // proceed now. A run and the schedule's next time are saved in one transaction. If several scheduled times were missed,
 // only one run is started. Pure.
 
+import { withNamedRepository } from "../../backups/login.ts";
 import { putBackupRecord } from "../../backups/ownership.ts";
 import { withoutExpiredFailure, backupRecordOf, repositoryOf } from "../../backups/volume-backups.ts";
 import type { IdSource, NodeId } from "../../base/ids.ts";
@@ -251,7 +252,9 @@ function configuredRepositoryReadiness(
   volume: Volume,
 ): BackupReadiness {
   const reachability = checkRepositoryReachable(world, nodeId, repositoryOf(volume, record));
-  return reachability.kind === "proceed" ? { ...reachability, volume } : reachability;
+  return reachability.kind === "proceed"
+    ? { ...reachability, volume: withNamedRepository(volume, record) }
+    : reachability;
 }
 
 /** Decides whether a node can reach a repository now. */

@@ -33,7 +33,7 @@ import { describeBackupFailure } from "./earlier-backups-advice.ts";
  */
 export function repositoryCheckKey(state: State, volume: Volume): string | undefined {
   if (volume.backup === undefined || volume.perReplica === true) return undefined;
-  const { repository, password, sshKey, secretEnv = {} } = repositoryAccess(volume.backup.repository, volume);
+  const { repository, password, sshKey, secretEnv = {} } = repositoryAccess(volume);
   const secrets = [password, sshKey, ...Object.values(secretEnv)].map((name) => {
     const secret = name === undefined ? undefined : findSecretByName(state, name);
     return secret && [secret.id, secret.index];

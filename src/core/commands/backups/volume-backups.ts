@@ -1,6 +1,7 @@
 // Defines the commands that request a volume backup, verification or restore. A run is a stored record, so it survives
 // a coordinator restart. `VolumeBackupController` executes runs. Pure.
 
+import { checkLoginFits, loginOf, secretNamesOf } from "../../backups/login.ts";
 import { putBackupRecord } from "../../backups/ownership.ts";
 import { restoredBackupOf } from "../../backups/protection.ts";
 import { backupRecordOf, repositoryOf } from "../../backups/volume-backups.ts";
@@ -16,8 +17,15 @@ import {
 import { checkNotPaused, restoreInProgressHint, transferOf } from "../../facts/volumes/volume-transfers.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import type { Volume } from "../../model/records.ts";
+import type { BackupSpec } from "../../model/services/service-spec.ts";
 import { parseRepository, REPOSITORY_FORMS } from "../../model/volumes/backup-repository.ts";
-import type { BackupRun, BackupOperation, BackupSource, VolumeBackup } from "../../model/volumes/volume-backup.ts";
+import type {
+  BackupLogin,
+  BackupRun,
+  BackupOperation,
+  BackupSource,
+  VolumeBackup,
+} from "../../model/volumes/volume-backup.ts";
 import { type State, volumeByName, type World } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { type Command, type CommandContext, type CommandOutcome, outcomeOf, unchanged } from "../base/command.ts";
@@ -25,23 +33,25 @@ import { findByNameOrId } from "../base/resolve.ts";
 import { endRestore } from "../volumes/end-restores.ts";
 import { resolveDataSource, resolveImportTarget } from "../volumes/volume-transfers.ts";
 import { abandonVolumeData } from "../volumes/volumes.ts";
-import { unclaimedVolume } from "./backup-sources.ts";
+import { invalidVariableOf, unclaimedVolume } from "./backup-sources.ts";
 
 type BackupCommandInput = { readonly ref: string; readonly worldOf: (state: State) => World };
 
-export type BackUpInput = BackupCommandInput & {
-  /** The repository, if the Compose file sets none. Defaults to the one used last. */
-  readonly repository?: string | undefined;
-  readonly node?: string | undefined;
-  /** Back up even if the volume is empty, or if the repository already has backups that this volume did not make. */
-  readonly force?: boolean | undefined;
-};
+export type BackUpInput = BackupCommandInput &
+  BackupLogin & {
+    /** The repository, if the Compose file sets none. Defaults to the one used last. */
+    readonly repository?: string | undefined;
+    readonly node?: string | undefined;
+    /** Back up even if the volume is empty, or if the repository already has backups that this volume did not make. */
+    readonly force?: boolean | undefined;
+  };
 
 /**
  * Requests a backup. Throws `conflict` if the source node or the repository is ambiguous or unknown, and `unavailable`
  * if the node is disconnected.
  */
-export function backUpVolume({ ref, repository, node: nodeRef, force, worldOf }: BackUpInput): Command<Volume> {
+export function backUpVolume(input: BackUpInput): Command<Volume> {
+  const { ref, repository, node: nodeRef, force, worldOf } = input;
   return (state, context) => {
     const { volume, node } = resolveDataSource(state, { ref, node: nodeRef, worldOf }, "back up");
     const before = backupRecordOf(state, volume.id);
@@ -62,18 +72,41 @@ export function backUpVolume({ ref, repository, node: nodeRef, force, worldOf }:
           hint: "leave out --to, or change x-davit.backup and deploy",
         },
       );
-    const next = repository === undefined || volume.backup !== undefined ? before : { ...before, repository };
-    if (repositoryOf(volume, next) === undefined)
+    const place = repository ?? repositoryOf(volume, before);
+    if (place === undefined)
       throw new DavitError("conflict", `${prefix}: it has no backup repository`, {
         hint: `name a repository: davit volume backup ${volume.name} --to NODE:/PATH`,
       });
     return requestRun(
-      next,
+      withRepository(volume, before, { ...input, repository: place }),
       volume,
       { kind: "backup", nodeId: node.id, ...(force === true ? { isForced: true } : {}) },
       context,
     );
   };
+}
+
+/** Records the repository and the login of a command. Without a new login, the same repository keeps its old one. */
+function withRepository(volume: Volume, before: VolumeBackup, backup: BackupSpec): VolumeBackup {
+  const prefix = `cannot back up ${volume.name}`;
+  const [{ repository }, login] = [backup, loginOf(backup)];
+  if (secretNamesOf(login).length === 0) {
+    const { login: _ofOtherServer, ...rest } = before;
+    return volume.backup !== undefined || repository === before.repository ? before : { ...rest, repository };
+  }
+  if (volume.backup !== undefined) {
+    if (deepEqual(login, loginOf(volume.backup))) return before;
+    throw new DavitError("conflict", `${prefix}: its Compose file sets the login for ${repository}`, {
+      hint: "leave out --ssh-key and --secret-env, or change x-davit.backup and deploy",
+    });
+  }
+  checkLoginFits(prefix, repository, login);
+  const variable = invalidVariableOf(login);
+  if (variable !== undefined)
+    throw new DavitError("invalid_input", `${prefix}: '${variable}' is not a variable name`, {
+      hint: "write VARIABLE=SECRET",
+    });
+  return { ...before, repository, login };
 }
 
 /** Requests a test restore of the newest backup. */

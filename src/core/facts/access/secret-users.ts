@@ -39,7 +39,8 @@ export function hasBackupsEncryptedWith(state: State, { id }: Volume, secret: st
 /** Returns the volumes whose backups need the secret. */
 export function volumesUsingSecret(state: State, secret: string): readonly Volume[] {
   return [...state.volume.values()].filter((volume) => {
-    const { password, secretEnv = {}, sshKey } = volume.backup ?? {};
+    const { password } = volume.backup ?? {};
+    const { secretEnv = {}, sshKey } = volume.backup ?? state.volumeBackup.get(volume.id)?.login ?? {};
     return (
       [password, sshKey, ...Object.values(secretEnv)].includes(secret) || hasBackupsEncryptedWith(state, volume, secret)
     );

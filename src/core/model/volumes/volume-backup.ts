@@ -10,6 +10,9 @@ export const SSH_KEY_VARIABLE = "DAVIT_SSH_KEY";
 
 export type BackupOperation = "backup" | "verify" | "restore";
 
+/** The names of the secrets that open an SFTP or S3 server. */
+export type BackupLogin = Pick<BackupSpec, "secretEnv" | "sshKey">;
+
 /**
  * Identifies a volume's backups in a repository, and the secrets needed to read them. `password` is the name of the
  * secret that holds the repository's password. The volume itself does not need to exist.
@@ -44,6 +47,9 @@ export type Snapshot = {
   /** The ID that it had before its tags were changed. */
   readonly originalId?: string;
 };
+
+/** How much of a volume's files a backup has read. The total grows while restic is still counting. It is not stored. */
+export type BackupProgress = { readonly doneBytes: number; readonly totalBytes: number };
 
 /** A pending or running operation. It is stored until it has finished, so that a restarted coordinator repeats it. */
 export type BackupRun = {
@@ -170,6 +176,8 @@ export type VolumeBackup = {
   readonly id: VolumeId;
   /** The repository that a user named in a command. A repository in the Compose file takes precedence. */
   readonly repository?: string;
+  /** The login that a user named for `repository`. It never goes to another server. */
+  readonly login?: BackupLogin;
   /**
    * The settings with which the existing backups were made: the repository, and the secret that holds its password.
    * After this field is set, davit expects the repository to exist, and only a forced backup creates it again.

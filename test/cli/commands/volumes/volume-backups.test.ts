@@ -422,3 +422,32 @@ test("`volume snapshots` marks a backup without its `before`, and `volume restor
   expect(cli.stdout).toMatch(/aa .* ago +not known\n.* bb .*'before' did not run/);
   expect(cli.stderr).toContain("--snapshot aa");
 });
+
+test.each([
+  [["--to", "sftp:ann@nas.test:/b", "--ssh-key", "./id_ed25519"], "there is no secret './id_ed25519'"],
+  [["--to", "/mnt/nas", "--ssh-key", "key"], "/mnt/nas is no SFTP server"],
+  [["--to", "/mnt/nas", "--secret-env", "RESTIC_PASSWORD=key"], "davit sets RESTIC_PASSWORD itself"],
+  [["--to", "s3:https://s3.test/b", "--secret-env", "A B=key"], "'A B' is not a variable name"],
+  [["--ssh-key", "key"], "it has no backup repository"],
+  [["--verify", "--ssh-key", "key"], "--verify uses the login of the last backup"],
+])("`volume backup %j` is refused before anything is stored", async (flags, reason) => {
+  const { client, backend } = await shop();
+  await client("PUT /v1/secrets/{name}", { name: "key", body: { data: btoa("key") } });
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "backup", "shop_data", ...flags)).not.toBe(0);
+  expect([cli.stderr, backend.model.state.volumeBackup.size]).toEqual([expect.stringContaining(reason), 0]);
+});
+
+test.each([true, false])("`volume backup` shows how much it has read (terminal: %s)", async (isTerminal) => {
+  const serving = await shop();
+  const cli = new Harness({ client: serving.client, isTerminal });
+  const done = cli.run("volume", "backup", "shop_data", "--to", "/mnt/nas");
+  const run = await waitForPendingRun(serving);
+  const startedMs = cli.nowMs;
+  serving.backend.progressOfBackups = { doneBytes: 2 ** 30, totalBytes: 3 * 2 ** 30 };
+  await vi.waitFor(() => expect(cli.stderr).toMatch(/shop_data: backing up, 1(\.0)? GiB of 3(\.0)? GiB read/), 20_000);
+  await serving.backend.mutate((state) => recordBackup({ ...run, ...MADE, description: "all is new" })(state));
+  expect(await done).toBe(0);
+  if (isTerminal) expect(cli.stderr.endsWith("\u001b[0J\r")).toBe(true);
+  else expect(cli.stderr.split("backing up").length - 1).toBeLessThanOrEqual(1 + (cli.nowMs - startedMs) / 10_000);
+});

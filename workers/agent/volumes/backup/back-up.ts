@@ -17,7 +17,12 @@ import {
   type SnapshotRequest,
   VOLUME_ID_PATTERN_PREFIX,
 } from "#core/protocol/backup-calls.ts";
-import { describeResticFailure, formatTruncatedList, parseBackupSummary } from "#core/protocol/restic-output.ts";
+import {
+  describeResticFailure,
+  formatTruncatedList,
+  parseBackupProgress,
+  parseBackupSummary,
+} from "#core/protocol/restic-output.ts";
 import { flushArgv, timeBeforeFlush } from "../base/flush.ts";
 import { dataPathOf } from "../base/volume-access.ts";
 import { fullPath, ignoreMissingFile, walk } from "../base/walk.ts";
@@ -179,6 +184,11 @@ async function createSnapshot(
     cwd: dirname(path),
     untrustedFolders: [path],
     mountNamespace,
+    env: { RESTIC_PROGRESS_FPS: "1" },
+    onOutput: (text) => {
+      const progress = parseBackupProgress(text);
+      if (progress !== undefined) restic.host.reportProgress?.(progress);
+    },
     onErrorLine: (line) => {
       const error = parseFileError(line);
       hasFileError ||= error !== undefined;

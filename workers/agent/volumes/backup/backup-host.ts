@@ -15,6 +15,8 @@ export type RunOptions = {
   /** The maximum number of characters to keep from the end of the standard output. With 0, it is not read. */
   readonly maxOutputChars?: number;
   readonly onErrorLine?: (line: string) => void;
+  /** Gets each piece of the standard output as it arrives. */
+  readonly onOutput?: (text: string) => void;
 };
 
 export type RunResult = { readonly exitCode: number; readonly stdout: string; readonly stderrTail: string };
@@ -29,13 +31,16 @@ const MAX_OUTPUT_CHARS = 16 * 1024 * 1024;
 
 /** Runs a program until it exits, and returns its output. The exit code is 127 if the program is missing. */
 export async function runCaptured(argv: readonly string[], options: RunOptions = {}): Promise<RunResult> {
-  const { onErrorLine, maxOutputChars = MAX_OUTPUT_CHARS, ...rest } = options;
+  const { onErrorLine, onOutput, maxOutputChars = MAX_OUTPUT_CHARS, ...rest } = options;
   const decoder = new TextDecoder();
   let stdout = "";
   // restic follows the report of damaged data with an error for each file, which would push it out of the last lines.
   let damageLine: string | undefined;
-  const output = (bytes: Uint8Array): void =>
-    void (stdout = (stdout + decoder.decode(bytes, { stream: true })).slice(-maxOutputChars));
+  const output = (bytes: Uint8Array): void => {
+    const text = decoder.decode(bytes, { stream: true });
+    stdout = (stdout + text).slice(-maxOutputChars);
+    onOutput?.(text);
+  };
   const { exitCode, stderrLines } = await runProgram(argv, {
     ...rest,
     ...(maxOutputChars > 0 && { output }),

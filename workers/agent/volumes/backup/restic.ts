@@ -19,10 +19,7 @@ export type Restic = {
   /** A folder in memory, which is deleted after the operation. */
   readonly secretsDir: string;
   readonly signal: AbortSignal;
-  readonly run: (
-    args: readonly string[],
-    options?: Pick<RunOptions, "cwd" | "untrustedFolders" | "mountNamespace" | "onErrorLine" | "maxOutputChars">,
-  ) => Promise<RunResult>;
+  readonly run: (args: readonly string[], options?: Omit<RunOptions, "signal">) => Promise<RunResult>;
   /**
    * Like `run`, but returns only the standard output. Rejects with restic's error message if the exit code is not 0.
    */
@@ -59,7 +56,8 @@ export async function withRestic<Result>(
       ...(access.isUntrusted === true ? ["--no-cache"] : []),
       ...repositoryArgs(host, session, secretsDir),
     ];
-    const run: Restic["run"] = (args, options) => host.run([...argv, ...args], { ...options, env, signal });
+    const run: Restic["run"] = (args, options) =>
+      host.run([...argv, ...args], { ...options, env: { ...env, ...options?.env }, signal });
     const runOrThrow: Restic["runOrThrow"] = async (args) => {
       const result = await run(args);
       if (result.exitCode !== 0) throw resticError(result);
@@ -134,18 +132,18 @@ async function provideSecrets(
 }
 
 function repositoryArgs(host: BackupOperationDeps, session: ResticSession, secretsDir: string): readonly string[] {
-  const { location } = session.access;
+  const { location, secrets } = session.access;
   if (location.kind === "direct") return ["--repo", location.url];
-  const command =
-    location.kind === "peer" ? (session.peerCommand ?? "") : sshArgv(host, location, secretsDir).join(" ");
+  const keyFile = SSH_KEY_VARIABLE in secrets ? join(secretsDir, "key") : undefined;
+  const command = location.kind === "peer" ? (session.peerCommand ?? "") : sshArgv(host, location, keyFile).join(" ");
   return ["--repo", `sftp:davit:${location.path}`, "-o", `sftp.command=${command}`];
 }
 
-/** The server's host key is trusted on first use and must match from then on. */
+/** The server's host key is trusted on first use and must match from then on. Without a key, ssh uses root's. */
 function sshArgv(
   { stateDir }: BackupOperationDeps,
   { host, user, port }: Extract<RepositoryAccess["location"], { kind: "sftp" }>,
-  secretsDir: string,
+  keyFile: string | undefined,
 ): readonly string[] {
   const options = [
     "IdentitiesOnly=yes",
@@ -159,8 +157,7 @@ function sshArgv(
     "ssh",
     "-F",
     "none",
-    "-i",
-    join(secretsDir, "key"),
+    ...(keyFile === undefined ? [] : ["-i", keyFile]),
     ...options,
     "-p",
     `${port}`,

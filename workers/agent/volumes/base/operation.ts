@@ -1,6 +1,7 @@
 // Defines what a volume operation gets from the agent: access to the host, and the streams of its request.
 
 import { DavitError } from "#core/base/errors.ts";
+import type { BackupProgress } from "#core/model/volumes/volume-backup.ts";
 import type { TrialStart } from "#core/protocol/verify-calls.ts";
 import type { VolumeOperationName, VolumeRequest, VolumeResult } from "#core/protocol/volume-operations.ts";
 import type { Clock } from "#ports/clock.ts";
@@ -43,6 +44,8 @@ export type VolumeOperationDeps = {
   readonly lowerPriority?: ProgramObserver;
   /** Starts services on restored backups. Without it, a verification only compares files. */
   readonly trials?: TrialRunner;
+  /** Tells the coordinator how far a backup has come. */
+  readonly reportProgress?: (progress: BackupProgress) => void;
 };
 
 export type OperationContext = VolumeOperationDeps & {
