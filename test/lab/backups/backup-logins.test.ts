@@ -42,13 +42,18 @@ test("a backup to S3 takes its keys from the command, and reports its progress",
   for (const value of ["id", "key"]) await must(`secret create s3_${value} -`, value);
   await inside("head -c 300000000 /dev/urandom >/data/large");
   const keys = "--secret-env AWS_ACCESS_KEY_ID=s3_id --secret-env AWS_SECRET_ACCESS_KEY=s3_key";
-  await must(`volume backup shop_data --to s3:http://${lab.ip("n2")}:9000/bucket ${keys} --detach`);
-  const totals = new Set<number | undefined>();
-  await waitUntil("the backup ends", 300_000, async () => {
-    const { run } = (await cluster.coordinator.get<VolumeView>("/v1/volumes/shop_data")).backup ?? {};
-    totals.add(run?.progress?.totalBytes);
-    return run === undefined;
-  });
+  const [totals, state] = [new Set<number | undefined>(), { isDone: false }];
+  await Promise.all([
+    must(`volume backup shop_data --to s3:http://${lab.ip("n2")}:9000/bucket ${keys}`).finally(
+      () => (state.isDone = true),
+    ),
+    waitUntil("the backup ends", 300_000, async () => {
+      totals.add(
+        (await cluster.coordinator.get<VolumeView>("/v1/volumes/shop_data")).backup?.run?.progress?.totalBytes,
+      );
+      return state.isDone;
+    }),
+  ]);
   expect([...totals]).toContain(300_000_000);
   expect(await must("volume backup shop_data --verify")).toContain("can be restored");
 }, 400_000);
@@ -79,7 +84,7 @@ test("on new hosts, a deployment names the backups first, and its hint brings th
     /key to davit (.*), then run davit (.*) NODE/.exec(stderr) ?? expect.fail(stderr);
   await must(`${create} -`, recoveryKey);
   expect((await deploy(volume, ["--dry-run"])).stderr).toContain("has 2 backups of it");
-  await must(`${restore} n1`);
+  await must(`${restore} n1 --yes`);
   expect(await deploy(volume)).toMatchObject({ exitCode: 0, stderr: expect.not.stringContaining("is new") });
   expect(await inside("cat /data/note")).toBe("kept");
 }, 600_000);
