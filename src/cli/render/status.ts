@@ -11,10 +11,24 @@ import { renderTable } from "./table.ts";
 /** More names would not fit on a line or two of a terminal. */
 const MAX_NAMED_VOLUMES = 8;
 
-export function renderVolumesWithoutBackup(names: readonly string[]): string {
+/** Returns a line for the volumes without a backup, and one for other data. Empty if there is neither. */
+export function renderDataWithoutBackup({ volumesWithoutBackup, hostDataWithoutBackup }: StatusView): string {
+  const places = hostDataWithoutBackup?.map(({ kind, path, service, nodes }) =>
+    kind === "host_folder" ? `${path} on ${nodes.join(" and ")}` : `${path} in ${service}`,
+  );
+  return [
+    volumesWithoutBackup &&
+      renderNames("volumes without a backup", volumesWithoutBackup, "see davit help volume-backups"),
+    places && renderNames("data outside of volumes, without a backup", places, "only a volume can have one"),
+  ]
+    .filter((line) => line !== undefined)
+    .join("\n");
+}
+
+function renderNames(title: string, names: readonly string[], advice: string): string {
   const more = names.length - MAX_NAMED_VOLUMES;
-  const end = more > 0 ? `and ${more} more (--json names all)` : "(see davit help volume-backups)";
-  return toSingleLine(`volumes without a backup: ${names.slice(0, MAX_NAMED_VOLUMES).join(", ")} ${end}`);
+  const end = more > 0 ? `and ${more} more (--json names all)` : `(${advice})`;
+  return toSingleLine(`${title}: ${names.slice(0, MAX_NAMED_VOLUMES).join(", ")} ${end}`);
 }
 
 export function renderProblems({ problems, stack }: StatusView, colorize: Colorize): string {

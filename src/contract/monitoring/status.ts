@@ -132,6 +132,18 @@ export type ClusterProblem = Infer<typeof clusterProblemSchema>;
 
 export const clusterProblemsSchema = z.array(clusterProblemSchema);
 
+const hostDataSchema = z
+  .object({
+    kind: z.enum(["host_folder", "image_volume"]),
+    /** On the host for a folder, and in the container for an image's volume. */
+    path: text,
+    /** One of the services that write there. */
+    service: text,
+    nodes: z.array(text),
+  })
+  .openapi("HostData");
+export type HostDataView = Infer<typeof hostDataSchema>;
+
 const statusSchema = z
   .object({
     /**
@@ -142,6 +154,8 @@ const statusSchema = z
     problems: clusterProblemsSchema,
     /** The names of the volumes whose data has no backup. That is no problem. Absent if there are none. */
     volumesWithoutBackup: optional(z.array(text)),
+    /** Data outside of volumes, which has no backup either. Absent if there is none. */
+    hostDataWithoutBackup: optional(z.array(hostDataSchema)),
     controllers: z.array(controllerStatusSchema),
   })
   .openapi("Status");

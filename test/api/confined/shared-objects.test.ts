@@ -115,8 +115,9 @@ describe.each([
     expect(await forbidden(request())).toContain(remedy);
   });
 
-  test("takes a login in the request, but only from the stack's own secrets", async () => {
-    const { ci, client, backend } = await withKey();
+  test("takes a login in the request, but only from the stack's own or granted secrets", async () => {
+    const serving = await withKey();
+    const { ci, client, backend } = serving;
     await deploy(ci, stack(MOUNTS_D, { volumes: { d: {} } }));
     await client("PUT /v1/secrets/{name}", { name: "admin_key", body: { data: btoa("key") } });
     backend.run(30_000);
@@ -130,6 +131,8 @@ describe.each([
     await request(client, "admin_key");
     expect(await forbidden(request(ci))).toContain("admin_key");
     expect((await request(ci, "ci_key")).run?.kind).toBe("backup");
+    await grant(serving, "ci", "secret=admin_key");
+    expect((await request(ci, "admin_key")).run?.kind).toBe("backup");
   });
 
   test("is not looked for before a deployment, because the backups may be another stack's", async () => {

@@ -3,6 +3,7 @@
 // dismisses the warnings left after the coordinator was restored from a backup.
 
 import type * as contract from "#contract/monitoring/status.ts";
+import { hostDataOf } from "#core/backups/host-data.ts";
 import { dismissRestoreWarnings } from "#core/commands/cluster/restore.ts";
 import { withAdminNotes } from "#core/confinement/hidden-texts.ts";
 import { currentVersion } from "#core/facts/services/current-version.ts";
@@ -41,7 +42,16 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
       const volumesWithoutBackup = views.volumes
         .filter((volume) => volume.lacksBackup && (stack === undefined || matchesStack(stack, volume.stack)))
         .map(({ name }) => name);
-      const found = { problems, ...(volumesWithoutBackup.length > 0 && { volumesWithoutBackup }) };
+      const { state } = deps.backend.world();
+      const services = [...state.service.values()].filter(
+        (one) => stack === undefined || matchesStack(stack, one.stack),
+      );
+      const hostDataWithoutBackup = hostDataOf(state, services);
+      const found = {
+        problems,
+        ...(volumesWithoutBackup.length > 0 && { volumesWithoutBackup }),
+        ...(hostDataWithoutBackup.length > 0 && { hostDataWithoutBackup }),
+      };
       return stack === undefined ? { ...found, controllers: views.controllers } : { stack, ...found, controllers: [] };
     },
     "DELETE /v1/restore-warnings": async ({ actor }) => {

@@ -30,6 +30,8 @@ import type { IfMatch } from "#core/commands/base/change-set.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { ifUnchanged } from "#core/commands/base/if-match.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
+import { grantsOf } from "#core/grants/stack-scope.ts";
+import { grantOf, isGranted } from "#core/model/access/grants.ts";
 import type { Node, Volume } from "#core/model/records.ts";
 import type { BackupLogin, BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
 import type { State, World } from "#core/model/world.ts";
@@ -60,7 +62,7 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
   return {
     "POST /v1/volumes/{ref}/backup": ({ params, body, ...request }) =>
       runCommand(request, "volume.backup", params.ref, (ref) => {
-        checkSecretsExist(backend.world().state, params.ref, body);
+        checkSecretsExist(backend.world().state, ref, body);
         return backUpVolume({ ref, worldOf, ...body });
       }),
     "POST /v1/volumes/{ref}/backup/verify": ({ params, ...request }) =>
@@ -105,8 +107,12 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
 }
 
 /** `state` is what the caller may see. A command sees all secrets, and would tell a confined token which ones exist. */
-function checkSecretsExist(state: State, volume: string, login: BackupLogin): void {
-  const missing = secretNamesOf(login).find((name) => findSecretByName(state, name) === undefined);
+function checkSecretsExist(state: State, volumeId: string, login: BackupLogin): void {
+  const { name: volume, stack = "" } = findByNameOrId("volume", state.volume.values(), volumeId);
+  const missing = secretNamesOf(login).find(
+    (name) =>
+      findSecretByName(state, name) === undefined && !isGranted(grantsOf(state, stack), grantOf("secret", name)),
+  );
   if (missing === undefined) return;
   throw new DavitError("not_found", `cannot back up ${volume}: there is no secret '${missing}'`, {
     hint: "name a secret, not a file or a value. To store one: davit secret create NAME FILE",

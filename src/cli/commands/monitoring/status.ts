@@ -13,7 +13,7 @@ import {
   showWaitingVolumes,
 } from "../../operations/nodes/local-node.ts";
 import { createColorizer } from "../../render/color.ts";
-import { renderControllers, renderProblems, renderVolumesWithoutBackup } from "../../render/status.ts";
+import { renderControllers, renderDataWithoutBackup, renderProblems } from "../../render/status.ts";
 import { tableWidth } from "../../render/table.ts";
 
 const NO_NODES_HINT =
@@ -23,7 +23,7 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
   docs: {
     brief: "show the problems of the cluster, and what to do about them",
     fullDescription:
-      "Shows the problems of nodes, services, jobs, volumes, certificates, tokens and the coordinator, each with its reason and remedy, and names the volumes without a backup. The exit code is 0 even if there are problems. With a token for one stack, it shows only the problems of that stack. On a node without a coordinator, it shows whether that node is connected, and exits with 5 if not.",
+      "Shows the problems of nodes, services, jobs, volumes, certificates, tokens and the coordinator, each with its reason and remedy, and names the data without a backup. The exit code is 0 even if there are problems. With a token for one stack, it shows only the problems of that stack. On a node without a coordinator, it shows whether that node is connected, and exits with 5 if not.",
   },
   parameters: {
     flags: {
@@ -49,8 +49,8 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
     if (json) return printJson(this, view);
     const paint = createColorizer(this.hasColor.stdout);
     printResult(this, renderProblems(view, paint));
-    if (view.volumesWithoutBackup !== undefined)
-      printResult(this, `\n${renderVolumesWithoutBackup(view.volumesWithoutBackup)}`);
+    const unprotected = renderDataWithoutBackup(view);
+    if (unprotected !== "") printResult(this, `\n${unprotected}`);
     if (view.problems.length === 0 && view.stack === undefined && (await client("GET /v1/nodes")).length === 0)
       printInfo(this, `warning: this cluster has no nodes. ${NO_NODES_HINT}`);
     if (!verbose) return;

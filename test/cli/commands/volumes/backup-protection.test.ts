@@ -56,6 +56,38 @@ describe("volumes without a backup", () => {
   });
 });
 
+describe("data outside of volumes", () => {
+  const FOLDER = { volumes: ["/srv/media:/media"] };
+
+  test("is named with its place, also while its service is stopped, but not to the token of another stack", async () => {
+    const device = { driver_opts: { type: "none", o: "bind", device: "/srv/data/" } };
+    const keys = { image: "stateful:1", volumes: [...FOLDER.volumes, "/srv/media:/again", "own:/own"] };
+    const { davit, clientOf } = await deployed({ own: device }, keys);
+    const line = "without a backup: /srv/media on n1, /srv/data on n1, /data in shop_db (";
+    expect((await davit("status")).said).toContain(line);
+    await davit("stop -d");
+    expect((await davit("status")).said).toContain(line);
+    expect((await (await clientOf("deployer", "blog"))("GET /v1/status")).hostDataWithoutBackup).toBeUndefined();
+  });
+
+  test.each([
+    ["is only read", { volumes: ["/srv/media:/media:ro"] }],
+    ["is the system's, or has logs", { volumes: ["/var/run/docker.sock:/a.sock", "/var/log/shop:/log"] }],
+    ["is a cache", { ...FOLDER, image: "stateful:1", "x-davit": { unpinned: ["/media", "/data"] } }],
+    ["is a global service's", { ...FOLDER, deploy: { mode: "global" } }],
+  ])("does not include what %s", async (_, keys) => {
+    const { client } = await deployed({}, keys);
+    expect((await client("GET /v1/status")).hostDataWithoutBackup).toBeUndefined();
+  });
+
+  test("does not include a network share", async () => {
+    const { client, backend } = await deployed({}, FOLDER);
+    const { nodeStatus } = backend.model.state;
+    for (const status of nodeStatus.values()) nodeStatus.set(status.id, { ...status, networkMounts: ["/srv"] });
+    expect((await client("GET /v1/status")).hostDataWithoutBackup).toBeUndefined();
+  });
+});
+
 test.each([
   ["n1:/srv/b", {}, {}, true],
   ["n2:/srv/b", {}, {}, false],
