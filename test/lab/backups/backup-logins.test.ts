@@ -38,8 +38,11 @@ afterAll(() => cluster.down());
 test("a backup to S3 takes its keys from the command, and reports its progress", async () => {
   await lab.copy(await condaProgram("rclone"), "n2", "/usr/local/bin/rclone");
   await lab.on("n2", "mkdir -p /srv/s3/bucket");
-  await lab.on("n2", `systemd-run --quiet rclone serve s3 --addr ${lab.ip("n2")}:9000 --auth-key id,key /srv/s3`);
-  for (const value of ["id", "key"]) await must(`secret create s3_${value} -`, value);
+  await lab.on(
+    "n2",
+    `systemd-run --quiet rclone serve s3 --addr ${lab.ip("n2")}:9000 --auth-key lab-id,lab-key /srv/s3`,
+  );
+  for (const value of ["id", "key"]) await must(`secret create s3_${value} -`, `lab-${value}`);
   await inside("head -c 300000000 /dev/urandom >/data/large");
   const keys = "--secret-env AWS_ACCESS_KEY_ID=s3_id --secret-env AWS_SECRET_ACCESS_KEY=s3_key";
   const [totals, state] = [new Set<number | undefined>(), { isDone: false }];
