@@ -1,6 +1,7 @@
 // Tests what a deployment says and asks before it creates a volume whose repository has backups.
 
 import { expect, test } from "vitest";
+import { DavitError } from "#core/base/errors.ts";
 import { localProject } from "../../local-project.ts";
 
 const BACKUP = { repository: "sftp:ann@nas.test:/b", ssh_key: "backup_key" };
@@ -79,4 +80,17 @@ test("a server that does not answer is tried once, and a terminal asks", async (
   const { said, asked } = await davit("deploy -d", { answers: ["n"] });
   expect(said).toMatch(/shop_files is new, and davit cannot tell whether .*: connection timed out/);
   expect([asked.length, listed]).toEqual([1, ["shop_db"]]);
+});
+
+test.each([
+  ["not_found", false],
+  ["timeout", true],
+] as const)("if the request fails with %s, a script still deploys", async (code, warns) => {
+  const { davit, client } = await shop(() => TWO);
+  const call = (route: string, ...rest: unknown[]) =>
+    route.endsWith("earlier-backups")
+      ? Promise.reject(new DavitError(code, "no answer"))
+      : Reflect.apply(client, undefined, [route, ...rest]);
+  const result = await davit("deploy -d", { client: Object.assign(call, client) });
+  expect([result.code, result.said.includes("shop_db, shop_files: no answer")]).toEqual([0, warns]);
 });
