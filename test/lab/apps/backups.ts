@@ -16,6 +16,8 @@ export async function backUpUnderWrites(
   coordinator: CoordinatorProcess,
   store: () => Promise<unknown>,
 ): Promise<void> {
+  // A task that stood in during the last fault may still be stopping.
+  await eventually(async () => expect(await project.platform.unsettled(project.name)).toEqual([]));
   const before = await project.containers();
   const volumes = await coordinator.get<readonly VolumeView[]>("/v1/volumes");
   for (const { name } of volumes.filter(({ stack }) => stack === project.name)) {
