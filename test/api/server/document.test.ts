@@ -165,6 +165,7 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["POST", "/v1/volumes/shop_data/use", { node: "n1" }],
     ["GET", "/v1/volumes/shop_data/snapshots"],
     ["POST", "/v1/volumes/old_data/snapshots/search", { from: { repository: "/mnt/nas" } }],
+    ["POST", "/v1/stacks/shop/earlier-backups", { volumes: [] }],
     ["POST", "/v1/volumes/shop_data/backup/verify"],
     ["POST", "/v1/volumes/shop_data/backup", {}],
     ["POST", "/v1/volumes/shop_data/restore", {}],
