@@ -18,6 +18,7 @@ import { findSecretByName } from "#core/commands/access/secret-values.ts";
 import { resolveBackupSource } from "#core/commands/backups/backup-sources.ts";
 import { chooseReaderNode } from "#core/commands/backups/due-backups.ts";
 import {
+  type BackUpInput,
   backUpVolume,
   cancelRestore,
   withLastUsedBackupSettings,
@@ -33,7 +34,7 @@ import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import { grantsOf } from "#core/grants/stack-scope.ts";
 import { grantOf, isGranted } from "#core/model/access/grants.ts";
 import type { Node, Volume } from "#core/model/records.ts";
-import type { BackupLogin, BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
+import type { BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
 import type { State, World } from "#core/model/world.ts";
 import type { Backend } from "../../backend/backend.ts";
 import { type Handlers, mutate, refuseIfConfined, requireStackAccess } from "../../server/bind.ts";
@@ -61,10 +62,7 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
   };
   return {
     "POST /v1/volumes/{ref}/backup": ({ params, body, ...request }) =>
-      runCommand(request, "volume.backup", params.ref, (ref) => {
-        checkSecretsExist(backend.world().state, ref, body);
-        return backUpVolume({ ref, worldOf, ...body });
-      }),
+      runCommand(request, "volume.backup", params.ref, (ref) => prepareBackup(backend, { ref, worldOf, ...body })),
     "POST /v1/volumes/{ref}/backup/verify": ({ params, ...request }) =>
       runCommand(request, "volume.verify_backup", params.ref, (ref) => verifyBackup({ ref, worldOf })),
     "POST /v1/volumes/{ref}/restore": async ({ params: { ref }, body, ...request }) => {
@@ -106,14 +104,15 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
   };
 }
 
-/** `state` is what the caller may see. A command sees all secrets, and would tell a confined token which ones exist. */
-function checkSecretsExist(state: State, volumeId: string, login: BackupLogin): void {
-  const { name: volume, stack = "" } = findByNameOrId("volume", state.volume.values(), volumeId);
-  const missing = secretNamesOf(login).find(
+/** Only here is the state what the caller may see. A command would tell a confined token which secrets exist. */
+function prepareBackup(backend: Backend, input: BackUpInput): Command<Volume> {
+  const { state } = backend.world();
+  const { name: volume, stack = "" } = findByNameOrId("volume", state.volume.values(), input.ref);
+  const missing = secretNamesOf(input).find(
     (name) =>
       findSecretByName(state, name) === undefined && !isGranted(grantsOf(state, stack), grantOf("secret", name)),
   );
-  if (missing === undefined) return;
+  if (missing === undefined) return backUpVolume(input);
   throw new DavitError("not_found", `cannot back up ${volume}: there is no secret '${missing}'`, {
     hint: "name a secret, not a file or a value. To store one: davit secret create NAME FILE",
   });
