@@ -48,6 +48,7 @@ const REFS: Readonly<Record<string, string>> = {
 const BODIES: Readonly<Record<string, unknown>> = {
   useVolume: { node: "n1" },
   searchSnapshots: { from: { repository: "/mnt/nas" } },
+  findEarlierBackups: { volumes: [] },
   checkNode: undefined,
   createToken: { name: "x", role: "viewer" },
   createInvitation: {},
@@ -140,6 +141,7 @@ describe("If-Match", () => {
       "disableDashboard",
       "dismissRestoreWarnings",
       "enableDashboard",
+      "findEarlierBackups",
       "findMissingBlobs",
       "inviteNode",
       "joinNode",
