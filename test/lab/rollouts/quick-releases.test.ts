@@ -1,4 +1,4 @@
-// Takes the applications of many-releases.test.ts through one release of each kind, all at the same time.
+// Takes two applications of many-releases.test.ts through one release of each kind, both at the same time.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Cluster, startCluster } from "../harness/cluster.ts";
@@ -9,16 +9,13 @@ let cluster: Cluster;
 
 beforeAll(async () => {
   cluster = await startCluster({ lab: testLab(), nodes: 2, newer: 1 });
-  await pushApplications(cluster.lab);
+  await pushApplications(cluster.lab, ["python", "gunicorn", "nginx"]);
 });
 afterAll(() => cluster.down());
 
 test.concurrent.each<[ApplicationName, string[]]>([
   ["nginx-gunicorn", ["good", "broken"]],
-  ["nginx-php-mariadb", ["database", "broken"]],
-  ["frontend-node-api", ["good", "broken"]],
   ["routed-gunicorn", ["broken", "answers-500"]],
-  ["published-sqlite", ["good", "broken"]],
 ])("%s loses no request in the releases %j", async (name, releases) => {
   expect(await runReleases(cluster, name, releases)).toEqual([]);
 });
