@@ -36,6 +36,10 @@ async function main(argv: readonly string[]): Promise<number> {
       const { runCopyHelper } = await import("#workers/agent/copy/main.ts");
       return await runCopyHelper(argv.slice(1));
     }
+    case "index-helper": {
+      const { runIndexHelper } = await import("#workers/agent/volumes/backup/index-helper.ts");
+      return await runIndexHelper();
+    }
     case "match-lines": {
       const { runLineMatcher } = await import("#coordinator/monitoring/line-matcher.ts");
       return await runLineMatcher();

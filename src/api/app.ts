@@ -36,6 +36,7 @@ import { serviceHandlers } from "./handlers/services/services.ts";
 import { stackHandlers } from "./handlers/services/stacks.ts";
 import { taskStreamHandlers } from "./handlers/services/task-streams.ts";
 import { taskHandlers } from "./handlers/services/tasks.ts";
+import { clusterBackupHandlers } from "./handlers/volumes/cluster-backups.ts";
 import { volumeBackupHandlers } from "./handlers/volumes/volume-backups.ts";
 import { volumeHandlers } from "./handlers/volumes/volumes.ts";
 import { bindEndpoint, type Handlers } from "./server/bind.ts";
@@ -125,6 +126,7 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
     ...dashboardHandlers(deps),
     ...volumeHandlers(deps),
     ...volumeBackupHandlers(deps),
+    ...clusterBackupHandlers(deps),
     ...imageHandlers(deps),
     ...secretHandlers(deps),
     ...notificationHandlers(deps),

@@ -8,6 +8,7 @@ import * as limits from "./access/limits.ts";
 import * as secrets from "./access/secrets.ts";
 import type { AnyEndpoint, ParamsOf } from "./base/endpoint.ts";
 import type { Infer } from "./base/infer.ts";
+import * as clusterBackups from "./cluster/backups.ts";
 import * as standby from "./cluster/standby.ts";
 import * as system from "./cluster/system.ts";
 import * as watch from "./cluster/watch.ts";
@@ -51,6 +52,7 @@ const CONTRACT = {
   ...dashboard,
   ...volumes,
   ...backups,
+  ...clusterBackups,
   ...networks,
   ...secrets,
   ...configs,

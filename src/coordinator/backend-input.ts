@@ -73,6 +73,7 @@ export type BackendInput = ContextSources & {
   readonly auditLog: Pick<AuditLogController, "add" | "flush">;
   readonly blobs: Backend["blobs"];
   readonly backup: Backend["backup"];
+  readonly clusterBackups: Backend["clusterBackups"];
   readonly recovery: Backend["recoveryInfo"];
   readonly notifications: Backend["notifications"];
   readonly standby: Backend["standby"];

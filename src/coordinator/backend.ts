@@ -47,6 +47,7 @@ export function createBackend(input: BackendInput): Backend {
     blobs: input.blobs,
     backup: input.backup,
     recoveryInfo: input.recovery,
+    clusterBackups: input.clusterBackups,
     notifications: input.notifications,
     standby: input.standby,
     usage: input.usage,

@@ -20,9 +20,10 @@ import type { Store } from "#ports/store.ts";
 import { openSshConnections } from "./agent-client/ssh-connections.ts";
 import type { BackendInput } from "./backend-input.ts";
 import { createBackend } from "./backend.ts";
-import type { Adapters } from "./base/command-context.ts";
+import { type Adapters, commandContextFactory } from "./base/command-context.ts";
 import type { UpOptions } from "./base/options.ts";
 import { createCertificateController, createJitter } from "./certificates/create-controller.ts";
+import { createClusterBackups } from "./cluster-backups/cluster-backups.ts";
 import { assembleCoordinator, initializeState } from "./control/assemble.ts";
 import type { ControllerContext } from "./controllers/controller.ts";
 import { ControllerRunner } from "./controllers/runner.ts";
@@ -46,7 +47,7 @@ import { createStandbyOperations, type StandbyOperationsInput } from "./pair/hos
 import type { PairMember } from "./pair/member.ts";
 import { AutoscaleController } from "./scheduler/autoscale-controller.ts";
 import { type BackupInput, createBackupRunner } from "./state-backups/backups.ts";
-import { createRecovery } from "./state-backups/recovery.ts";
+import { createRecovery, type Recovery } from "./state-backups/recovery.ts";
 import { createHistoryFile } from "./usage/history-file.ts";
 import { UsageController } from "./usage/usage-controller.ts";
 
@@ -189,6 +190,7 @@ export function createComponents(input: ComponentsInput) {
   const isActingPrimary = (): boolean => input.pair.member.isActing;
   const certificates = createCertificateController({ ...input, ...adapters, context, coordinator, isActingPrimary });
   const recovery = createRecovery({ ...hostOperations, context, key: recoveryKey.text, coordinator, createBackup });
+  const clusterBackups = createBackupsOfCluster(input, context, hostOperations, recovery);
   const auditStorage = { store, epoch: epoch.epoch };
   const auditLog = new AuditLogController(context, auditStorage);
   const fetchCounters = (node: Node): Promise<unknown> => hostOperations.calls.usage(node);
@@ -197,7 +199,13 @@ export function createComponents(input: ComponentsInput) {
   const { storage, notifications, problemLog } = createMonitoring(input, context, () => backend);
   const dashboard = new DashboardTunnelController(context, { agents: hostOperations.calls, server: input.dashboard });
   const defaultManager = new DefaultManagerController(context, THIS_MACHINE.nodeId);
-  const hostControllers = [dashboard, defaultManager, ...hostOperations.controllers, recovery.controller];
+  const hostControllers = [
+    dashboard,
+    defaultManager,
+    ...hostOperations.controllers,
+    recovery.controller,
+    ...clusterBackups.controllers,
+  ];
   const runner = new ControllerRunner(
     [...controllers, auditLog, usage, autoscale, storage, certificates, ...hostControllers, problemLog, notifications],
     adapters.log,
@@ -218,6 +226,7 @@ export function createComponents(input: ComponentsInput) {
     auditLog,
     backup: createBackup,
     recovery: recovery.view,
+    clusterBackups: clusterBackups.backend,
     controllers: () => runner.statuses(),
     dashboardStatusOf: (id) => dashboard.statusOf(id),
     ownNodeId: THIS_MACHINE.nodeId,
@@ -255,6 +264,24 @@ function createMonitoring(input: ComponentsInput, context: ControllerContext, ge
     send: createSender((encrypted) => decrypt(secretKey, encrypted), clock),
   });
   return { storage, notifications, problemLog: new ProblemLogController(context, { store, problems }) };
+}
+
+function createBackupsOfCluster(
+  input: ComponentsInput,
+  context: ControllerContext,
+  { clusterBackupClient: client, slots }: ReturnType<typeof createHostOperations>,
+  { encryptedState }: Recovery,
+): ReturnType<typeof createClusterBackups> {
+  const shared = sharedDependencies(input);
+  return createClusterBackups(context, {
+    ...shared,
+    blobs: input.blobs,
+    client,
+    slots,
+    encryptedState,
+    decrypt: (encrypted) => decrypt(input.secretKey, encrypted),
+    commandContext: commandContextFactory(shared),
+  });
 }
 
 function createStandbyBackend(

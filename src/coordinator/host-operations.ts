@@ -19,6 +19,7 @@ import { createVolumeOperations } from "./agent-client/volume-operations.ts";
 import type { BackendInput } from "./backend-input.ts";
 import { commandContextFactory, type ContextSources } from "./base/command-context.ts";
 import type { CommitQueue } from "./base/commit-queue.ts";
+import { createClusterBackupClient } from "./cluster-backups/client.ts";
 import type { Coordinator } from "./control/coordinator.ts";
 import type { Controller } from "./controllers/controller.ts";
 import { BlobDeliveryController } from "./images/blob-delivery-controller.ts";
@@ -77,13 +78,14 @@ export function createHostOperations(input: HostOperationsInput) {
   const transports = volumeTransports(input, agents);
   const volumes = createVolumeClient(transports);
   const volumeStore = createVolumeStoreClient(agents, () => input.queue.state);
+  const repositories = createRepositoryClient(transports, createLegacyRestic(transports));
   const { all: volumeControllers, ...volumeControllersByName } = createVolumeControllers(
     context,
     {
       volumes,
       replicas: createVolumeReplicaClient(transports),
       store: volumeStore,
-      restic: createResticClient(createRepositoryClient(transports, createLegacyRestic(transports))),
+      restic: createResticClient(repositories),
       ...deletionClients(input, agentShell),
     },
     backupInputOf(input),
@@ -97,6 +99,7 @@ export function createHostOperations(input: HostOperationsInput) {
     calls: createAgentCalls(agents),
     volumes,
     volumeStore,
+    clusterBackupClient: createClusterBackupClient(repositories, transports.operations),
     ...volumeControllersByName,
     cleanupMessageOf: (id: NodeId) => hostCleanup.lastErrorOf(id),
     addressAdviceFor: (node: Node) => addressChanges.adviceFor(node),

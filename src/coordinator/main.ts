@@ -77,6 +77,7 @@ export function createDataRestorer(): Restorer {
     clock,
     random: createSystemRandom(),
     hasher: createHasher(),
+    nextRunTime: createNextRunCalculator(),
     files: { open: (dataDir) => openStore({ dataDir, clock }), replace: replaceStoreData },
     openNodeConnections: (state, decryptValue) => {
       const { links, ...ssh } = openSshConnections(state, decryptValue, { currentState: () => state, clock });

@@ -142,3 +142,33 @@ export async function forEachConcurrently<Item>(
   await Promise.all(Array.from({ length: count }, work));
   if (errors.length > 0) throw errors[0];
 }
+
+/** Splits a stream into parts of known sizes. What the caller leaves of a part is skipped. Rejects if the stream does. */
+export async function* inParts<Part extends { readonly sizeBytes: number }>(
+  bytes: ByteStream,
+  parts: readonly Part[],
+): AsyncGenerator<readonly [Part, ByteStream]> {
+  const chunks = bytes[Symbol.asyncIterator]();
+  let rest: Uint8Array = new Uint8Array();
+  let leftBytes = 0;
+  async function* readPart(): AsyncGenerator<Uint8Array> {
+    while (leftBytes > 0) {
+      const next = rest.length > 0 ? { done: false, value: rest } : await chunks.next();
+      if (next.done === true) return;
+      const chunk = next.value.subarray(0, leftBytes);
+      rest = next.value.subarray(chunk.length);
+      leftBytes -= chunk.length;
+      yield chunk;
+    }
+  }
+  try {
+    for (const part of parts) {
+      leftBytes = part.sizeBytes;
+      yield [part, readPart()];
+      for await (const _skipped of readPart());
+    }
+    await chunks.next();
+  } finally {
+    await chunks.return?.();
+  }
+}

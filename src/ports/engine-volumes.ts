@@ -32,6 +32,8 @@ export interface EngineVolumes {
   remove(name: string): Promise<void>;
   /** Lists the containers that mount a volume, running or not. */
   containersUsing(name: string): Promise<readonly MountingContainer[]>;
+  /** Lists the containers with a writable mount of a host's path for which `matches` is true, running or not. */
+  containersWriting(matches: (hostPath: string) => boolean): Promise<readonly MountingContainer[]>;
 }
 
 /** Whether Docker keeps the volume's data in its own folder. */

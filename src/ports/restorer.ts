@@ -1,6 +1,7 @@
 // Defines how the CLI restores a coordinator's data from a backup: it gets a preview first, then applies the restore.
 // The coordinator's code implements this interface.
 
+import type { RebuildView } from "#contract/cluster/backups.ts";
 import type { BackupManifest } from "#core/model/cluster/backup.ts";
 import type { StandbySetup } from "#core/pair/set-up.ts";
 
@@ -62,6 +63,11 @@ export interface Restorer {
    * newer, and with `already_exists` if it already contains this backup.
    */
   prepare(request: RestoreRequest): Promise<PreparedRestore>;
+  /**
+   * Turns the index of a backup of the whole cluster into the state of a cluster on new hosts, and contacts no node.
+   * With `dataDir`, that state replaces the empty one of a stopped coordinator. Rejects with `conflict` if it is not empty.
+   */
+  rebuild(backup: UnpackedBackup, dataDir?: string): Promise<RebuildView>;
   /**
    * Prepares a stopped coordinator's directory for a new standby. Returns the folder with the previous data, unless
    * the cluster was empty. Rejects with `conflict` if the directory has another cluster's data.

@@ -69,6 +69,7 @@ export class VolumeNode {
 
   #volumes(): EngineVolumes {
     return {
+      containersWriting: async () => [],
       list: async () => [...this.entries.values()].map(({ volume }) => volume),
       inspect: async (name) => this.entries.get(name)?.volume,
       create: async (name, labels) => {

@@ -36,7 +36,7 @@ export const LAYERS: Readonly<Record<string, Layers>> = {
     ["dashboard", "images", "notifications", "sessions", "usage", "volumes"],
     ["keys", "monitoring", "scheduler"],
     ["control"],
-    ["certificates", "nodes", "state-backups"],
+    ["certificates", "cluster-backups", "nodes", "state-backups"],
     ["pair"],
     ["restore"],
   ],

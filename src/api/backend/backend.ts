@@ -50,6 +50,7 @@ import type { TaskStreamRequest } from "#core/protocol/task-streams.ts";
 import type { DeletePreviousOptions, ImportedArchive } from "#core/protocol/volume-transfer-calls.ts";
 import type { ListedFile } from "#core/volumes/folder-changes.ts";
 import type { BlobStore } from "#images/blob-store.ts";
+import type { ClusterBackupBackend } from "./cluster-backups.ts";
 import type { NotificationBackend } from "./notification-backend.ts";
 import type { StandbyBackend } from "./standby-backend.ts";
 import type { UsageBackend } from "./usage-backend.ts";
@@ -279,6 +280,7 @@ export interface Backend {
     options: { readonly newSecrets: readonly IncomingSecret[]; readonly signal: AbortSignal },
   ): Promise<readonly Snapshot[]>;
   backupProgress(id: VolumeId): BackupProgress | undefined;
+  readonly clusterBackups: ClusterBackupBackend;
   /** The state of the notification channels, and the latest messages. */
   readonly notifications: NotificationBackend;
   /** The standby coordinator. */

@@ -33,7 +33,14 @@ import type { State } from "#core/model/world.ts";
 import type { Backend, EventPage, TaskLogLine } from "../backend/backend.ts";
 import type { UsageBackend } from "../backend/usage-backend.ts";
 import { type Refusal, REFUSED_WHOLE_CLUSTER } from "../server/confined-endpoints.ts";
-import { applyVerdicts, BACKEND_VERDICTS, NOTIFICATION_VERDICTS, STANDBY_VERDICTS, type Verdicts } from "./verdicts.ts";
+import {
+  applyVerdicts,
+  BACKEND_VERDICTS,
+  CLUSTER_BACKUP_VERDICTS,
+  NOTIFICATION_VERDICTS,
+  STANDBY_VERDICTS,
+  type Verdicts,
+} from "./verdicts.ts";
 
 /** The number of events that are read at once while searching for the events of the token's stacks. */
 const EVENT_PAGE_SIZE = 500;
@@ -71,6 +78,7 @@ export function confinedBackend(
   const verdicts: Verdicts<Backend> = {
     ...BACKEND_VERDICTS,
     standby: applyVerdicts(backend.standby, STANDBY_VERDICTS, errors),
+    clusterBackups: applyVerdicts(backend.clusterBackups, CLUSTER_BACKUP_VERDICTS, errors),
     notifications: applyVerdicts(backend.notifications, NOTIFICATION_VERDICTS, errors),
     // All stacks share the layers of images, which are found by their digests.
     blobs: backend.blobs,

@@ -76,6 +76,14 @@ export const STANDBY_VERDICTS: Verdicts<Backend["standby"]> = {
   replacePreferredWitness: "refuse",
 };
 
+export const CLUSTER_BACKUP_VERDICTS: Verdicts<Backend["clusterBackups"]> = {
+  activity: "refuse",
+  arrivedBytes: "refuse",
+  inspect: "refuse",
+  prepareRepository: "refuse",
+  snapshotsOf: "refuse",
+};
+
 export const NOTIFICATION_VERDICTS: Verdicts<Backend["notifications"]> = {
   channels: "pass",
   messages: "refuse",

@@ -9,26 +9,31 @@ import type { Colorize } from "./color.ts";
 import { renderTable } from "./table.ts";
 
 /** More names would not fit on a line or two of a terminal. */
-const MAX_NAMED_VOLUMES = 8;
+const MAX_NAMED_DATA = 8;
 
-/** Returns a line for the volumes without a backup, and one for other data. Empty if there is neither. */
-export function renderDataWithoutBackup({ volumesWithoutBackup, hostDataWithoutBackup }: StatusView): string {
-  const places = hostDataWithoutBackup?.map(({ kind, path, service, nodes }) =>
-    kind === "host_folder" ? `${path} on ${nodes.join(" and ")}` : `${path} in ${service}`,
+/** Says when the cluster was backed up, and names the data without a backup. Empty if there is nothing to say. */
+export function renderBackups(
+  { volumesWithoutBackup = [], hostDataWithoutBackup = [], backup, stack }: StatusView,
+  nowMs: number,
+): string {
+  const places = hostDataWithoutBackup.map(({ kind, path, service, nodes }) =>
+    kind === "host_folder" ? `${path} on ${nodes.join(" and ")}` : `${service}:${path}`,
   );
+  const names = [...volumesWithoutBackup, ...places];
+  const more = names.length > MAX_NAMED_DATA ? ` and ${names.length - MAX_NAMED_DATA} more (--json names all)` : "";
+  const advice =
+    backup === undefined
+      ? `${stack === undefined ? "" : "an admin can "}back up everything: davit backup --to REPOSITORY`
+      : "davit backup saves what is new. Add what was left out with davit backup --include NAME";
   return [
-    volumesWithoutBackup &&
-      renderNames("volumes without a backup", volumesWithoutBackup, "see davit help volume-backups"),
-    places && renderNames("data outside of volumes, without a backup", places, "only a volume can have one"),
+    ...(backup?.lastAt === undefined
+      ? []
+      : [`backed up ${formatAge(backup.lastAt, nowMs)} ago, to ${backup.repository}`]),
+    ...(names.length === 0 ? [] : [`data without a backup: ${names.slice(0, MAX_NAMED_DATA).join(", ")}${more}`]),
   ]
-    .filter((line) => line !== undefined)
+    .map(toSingleLine)
+    .concat(names.length === 0 ? [] : `  ${advice}`)
     .join("\n");
-}
-
-function renderNames(title: string, names: readonly string[], advice: string): string {
-  const more = names.length - MAX_NAMED_VOLUMES;
-  const end = more > 0 ? `and ${more} more (--json names all)` : `(${advice})`;
-  return toSingleLine(`${title}: ${names.slice(0, MAX_NAMED_VOLUMES).join(", ")} ${end}`);
 }
 
 export function renderProblems({ problems, stack }: StatusView, colorize: Colorize): string {

@@ -4,7 +4,7 @@
 import { z } from "@hono/zod-openapi";
 import { endpoint } from "../base/endpoint.ts";
 import type { Infer } from "../base/infer.ts";
-import { optional, text, integer } from "../base/response-fields.ts";
+import { optional, text, integer, timestamp } from "../base/response-fields.ts";
 import { failureCauseSchema } from "../services/services.ts";
 import { backupOperationSchema } from "../volumes/backups.ts";
 import { controllerStatusSchema } from "./controllers.ts";
@@ -118,6 +118,10 @@ const clusterProblemSchema = z
     problemVariant("coordinator_store_failing", {}),
     problemVariant("coordinator_unprotected", {}),
     problemVariant("coordinator_restored", {}),
+    problemVariant("backup_failed", {}),
+    problemVariant("backup_overdue", {}),
+    problemVariant("backup_degraded", {}),
+    problemVariant("rebuild_incomplete", {}),
     problemVariant("coordinator_lacks_changes", {}),
     problemVariant("channel_failing", {}),
     problemVariant("controller_failing", { failures: integer }),
@@ -156,6 +160,8 @@ const statusSchema = z
     volumesWithoutBackup: optional(z.array(text)),
     /** Data outside of volumes, which has no backup either. Absent if there is none. */
     hostDataWithoutBackup: optional(z.array(hostDataSchema)),
+    /** Set if the whole cluster is backed up. `lastAt` is absent unless the last run has written its index. */
+    backup: optional(z.object({ repository: text, lastAt: optional(timestamp) })),
     controllers: z.array(controllerStatusSchema),
   })
   .openapi("Status");

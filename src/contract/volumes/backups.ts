@@ -39,6 +39,8 @@ export const volumeBackupSchema = z
     missing: optional(z.object({ cause: missingBackupCauseSchema, repository: text })),
     /** Set if the volume's data has been replaced since the last backup, as by an import, a restore or a promotion. */
     isOfEarlierData: optional(z.literal(true)),
+    /** Set if the last backup is part of one of the whole cluster, and so not in `repository`. */
+    isOfCluster: optional(z.literal(true)),
     snapshot: optional(text),
     bytes: optional(integer),
     consistency: optional(consistencySchema),
@@ -125,6 +127,8 @@ const snapshotSchema = z
     isBeforeSkipped: optional(z.literal(true)),
     /** Set if the snapshot may have data that the volume lacks. The retention policy (`keep`) does not remove it. */
     isKept: optional(z.literal(true)),
+    /** Set if the snapshot is part of a backup of the whole cluster. */
+    isOfCluster: optional(z.literal(true)),
   })
   .openapi("VolumeSnapshot");
 export type SnapshotView = Infer<typeof snapshotSchema>;

@@ -4,6 +4,7 @@
 
 import { reasonOf } from "#core/base/errors.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
+import { isRehearsal } from "#core/facts/cluster/rebuild.ts";
 import {
   classifyCertificate,
   type FailureText,
@@ -102,7 +103,8 @@ export class CertificateController extends Controller {
       await queue.commit((state) => switchSpares(state, toSwitch));
       return 0;
     }
-    const [nextAcmeOrder] = toObtain.filter(({ source }) => source === "acme");
+    const usesAcme = !isRehearsal(queue.state);
+    const [nextAcmeOrder] = toObtain.filter(({ source }) => usesAcme && source === "acme");
     // Run one order at a time, because public ACME servers have rate limits. This comes before any await: an order
     // that ended meanwhile would still be in the plan, and be repeated.
     if (nextAcmeOrder !== undefined) this.jobs.run("order", () => this.#issueAcme(nextAcmeOrder));
@@ -110,7 +112,9 @@ export class CertificateController extends Controller {
     for (const requiredCertificate of toObtain.filter(({ source }) => source === "internal"))
       await this.#issueInternal(requiredCertificate);
     for (const id of this.#advice.keys()) if (!queue.state.certificate.has(id)) this.#advice.delete(id);
-    const needingAdvice = [...queue.state.certificate.values()].filter((record) => this.#needsAdvice(record));
+    const needingAdvice = [...queue.state.certificate.values()].filter(
+      (record) => usesAcme && this.#needsAdvice(record),
+    );
     if (needingAdvice.length > 0) this.jobs.run("renewal advice", () => this.#refreshAdvice(needingAdvice));
     return nextCheckAtMs === undefined ? undefined : Math.min(Math.max(nextCheckAtMs - clock.nowMs(), 0), MAX_SLEEP_MS);
   }

@@ -9,6 +9,7 @@ import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import { ID_BYTES, idFromBytes } from "#core/base/ids.ts";
 import { notificationChannels } from "#core/commands/cluster/notification-channels.ts";
+import { isRehearsal } from "#core/facts/cluster/rebuild.ts";
 import type { NotificationChannel } from "#core/model/cluster/notification-channel.ts";
 import { markIfLate } from "#core/notifications/late-messages.ts";
 import { type Envelope, type Message, testMessage } from "#core/notifications/message.ts";
@@ -81,6 +82,8 @@ export class NotificationController extends Controller implements NotificationBa
   }
 
   protected override reconcile(): NextRunMs {
+    // The channels are those of the living cluster, and a ping would hide its failure.
+    if (isRehearsal(this.context.queue.state)) return CHECK_INTERVAL_MS;
     const channels = notificationChannels(this.context.queue.state);
     this.#checkProblems(channels);
     if (this.#hasUnsavedChanges()) this.jobs.run("save", () => this.#save());

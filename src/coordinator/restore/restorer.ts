@@ -2,17 +2,20 @@
 // backup changes nothing. Then the nodes are queried for their running tasks, and the state is updated to match. The
 // new data replaces the old only at the end.
 
-import { mkdirSync, readdirSync, rmdirSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, rmdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { decrypt } from "#auth/encryption.ts";
 import { decryptStateBackup } from "#auth/recovery-key.ts";
 import { createVerifier } from "#auth/verifier.ts";
+import type { RebuildView } from "#contract/cluster/backups.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId } from "#core/base/ids.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { isEdgeNode, mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import type { NodeStateReport } from "#core/model/node-state-report.ts";
 import type { EpochHistory } from "#core/model/nodes/lease.ts";
+import type { NextRunTime } from "#core/model/services/job.ts";
 import type { State } from "#core/model/world.ts";
 import { type Adoption, adoptRunningTasks } from "#core/restore/adopt.ts";
 import { blockVolumesUntilReported } from "#core/restore/block-volumes.ts";
@@ -32,6 +35,7 @@ import { preparePairRecordUpdate } from "../pair/hosts/restored-pair-record.ts";
 import { prepareStandbyData } from "../pair/hosts/standby-data.ts";
 import { previewOf } from "./preview.ts";
 import { queryNodes, type NodeQueryResult, type NodeQueryInput } from "./query-nodes.ts";
+import { saveRebuild } from "./save-rebuild.ts";
 
 /** The subdirectory of the data directory in which a backup is unpacked. */
 const STAGING_DIR = "restoring";
@@ -64,6 +68,7 @@ export type RestorerInput = {
   readonly clock: Clock;
   readonly random: Random;
   readonly hasher: Hasher;
+  readonly nextRunTime: NextRunTime;
   readonly files: DataFiles;
   /** Opens connections to the nodes, using the keys in the given state. `decrypt` decrypts those keys. */
   readonly openNodeConnections: (
@@ -76,6 +81,7 @@ export function createRestorer(input: RestorerInput): Restorer {
   return {
     decryptStateBackup: (encrypted, key) => decryptStateBackup(key, encrypted),
     prepare: (request) => prepare(input, request),
+    rebuild: (backup, dataDir) => rebuild(input, backup, dataDir),
     prepareStandby: (dataDir, setUp) =>
       prepareStandbyData(dataDir, setUp, {
         load: async () => (await loadExistingState(input, dataDir, false))?.state,
@@ -125,6 +131,25 @@ async function prepare(input: RestorerInput, request: RestoreRequest): Promise<P
   } catch (error) {
     cleanUp();
     throw error;
+  }
+}
+
+async function rebuild(
+  input: RestorerInput,
+  backup: UnpackedBackup,
+  dataDir: string | undefined,
+): Promise<RebuildView> {
+  const existing = dataDir === undefined ? undefined : (await loadExistingState(input, dataDir, false))?.state;
+  if (existing !== undefined && existing.node.size + existing.service.size + existing.secret.size > 0)
+    throw new DavitError("conflict", `cannot rebuild: ${dataDir} has a cluster`, { hint: "use a fresh host" });
+  const folder = dataDir ?? mkdtempSync(join(tmpdir(), "davit-rebuild-"));
+  try {
+    const { store } = await input.files.open(unpack(folder, backup));
+    const view = await saveRebuild(input, store, backup).finally(() => store.close());
+    if (dataDir !== undefined) await replaceData(input, dataDir);
+    return view;
+  } finally {
+    if (dataDir === undefined) rmSync(folder, { recursive: true, force: true });
   }
 }
 

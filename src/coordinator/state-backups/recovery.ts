@@ -4,6 +4,7 @@
 import { encryptStateBackup } from "#auth/recovery-key.ts";
 import type { RecoveryView } from "#contract/cluster/system.ts";
 import type { PackedBackup } from "#core/model/cluster/backup.ts";
+import { stateBackupHeaderOf } from "#core/model/cluster/state-backup.ts";
 import { nodeSupports } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
@@ -15,6 +16,8 @@ import { StateBackupController } from "./state-backup-controller.ts";
 export type Recovery = {
   readonly view: () => RecoveryView;
   readonly controller: Controller;
+  /** Returns the present state in the form of a node's copy. */
+  readonly encryptedState: () => Promise<Uint8Array>;
 };
 
 export function createRecovery(input: {
@@ -37,5 +40,9 @@ export function createRecovery(input: {
   return {
     view: () => ({ key, copies: stateBackups.list() }),
     controller: stateBackups,
+    encryptedState: async () => {
+      const { manifest, bytes } = await createBackup(true);
+      return encryptStateBackup(key, stateBackupHeaderOf(manifest), bytes);
+    },
   };
 }

@@ -7,7 +7,7 @@ import { reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import type { PackedBackup } from "#core/model/cluster/backup.ts";
-import { type StateBackupHeader, stateBackupName } from "#core/model/cluster/state-backup.ts";
+import { type StateBackupHeader, stateBackupHeaderOf, stateBackupName } from "#core/model/cluster/state-backup.ts";
 import type { Change, Node } from "#core/model/records.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
@@ -109,8 +109,8 @@ export class StateBackupController extends Controller {
     const dueNodes = eligibleNodes().filter(isDue);
     if (dueNodes.length === 0) return;
     const { manifest, bytes } = await createBackup();
-    const { clusterId, createdAt, davitVersion, epoch, revision } = manifest;
-    const encrypted = encrypt({ format: 1, clusterId, createdAt, davitVersion, epoch, revision }, bytes);
+    const { createdAt, revision } = manifest;
+    const encrypted = encrypt(stateBackupHeaderOf(manifest), bytes);
     const sentBackup = { revision, sentAtBootMs: clock.bootMs(), createdAt, sizeBytes: encrypted.length };
     await Promise.all(dueNodes.map((node) => this.#sendTo(node, stateBackupName(manifest), encrypted, sentBackup)));
   }

@@ -166,6 +166,6 @@ function baseActivateRequest(
 }
 
 /** The label keeps `davit node rm --volumes` from deleting a user's own volume that davit has copied to the node. */
-function dockerLabelsOf({ labels, external }: Volume): Volume["labels"] {
+export function dockerLabelsOf({ labels, external }: Volume): Volume["labels"] {
   return external ? { ...labels, "davit.external": "true" } : labels;
 }

@@ -1,11 +1,18 @@
 // Collects what restic needs to open the backups of a volume: their place, their secrets, and what davit knows of them.
 
+import { createHash } from "node:crypto";
+import { recoveryPassword } from "#auth/recovery-key.ts";
 import { sftpNodeOf } from "#core/backups/repository-nodes.ts";
 import { backupRecordOf, failurePeriodOf } from "#core/backups/volume-backups.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { invariant } from "#core/base/invariant.ts";
 import { backupSecrets, checkKeysAreNotEmpty, repositoryAccess } from "#core/commands/backups/backup-secrets.ts";
 import { type BackupReadiness, outdatedNodeOf } from "#core/commands/backups/due-backups.ts";
 import { hasConfinedWriter } from "#core/facts/access/confined-stacks.ts";
 import { volumesUsingSecret } from "#core/facts/access/secret-users.ts";
+import { CLUSTER_FOLDER, type RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
+import type { Node } from "#core/model/records.ts";
+import { parseRepository } from "#core/model/volumes/backup-repository.ts";
 import { type BackupSource, type FailedBackups, PASSWORD_SECRET } from "#core/model/volumes/volume-backup.ts";
 import { type State, volumeByName } from "#core/model/world.ts";
 import type { BackupTarget } from "./clients/repository-client.ts";
@@ -57,6 +64,40 @@ export function sourceTargetOf(
     isUntrusted: source.password !== PASSWORD_SECRET && (repository.kind === "s3" || repository.kind === "sftp"),
     isPasswordInUse: volumesUsingSecret(state, source.password).length > 0,
     secrets: backupSecrets(state, { name: source.volume, backup: source }, decrypt),
+  };
+}
+
+export type ClusterKeys = Pick<SecretStore, "decrypt"> & { readonly recoveryKey: string };
+
+/** Returns the target for the snapshots with this label in the repository of the whole cluster. */
+export function clusterTargetOf(
+  { state, decrypt, recoveryKey }: SecretStore & ClusterKeys,
+  settings: RepositorySettings,
+  node: Node,
+  label: string,
+): Target {
+  const repository = parseRepository(settings.repository);
+  invariant(repository !== undefined, "the repository was checked when it was set");
+  if (node.edge !== undefined)
+    throw new DavitError(
+      "conflict",
+      `${node.name} is an edge node, which never gets the login for the cluster's backups`,
+    );
+  const repositoryNode =
+    repository.kind === "node" ? state.node.values().find(({ name }) => name === repository.node) : undefined;
+  if (repository.kind === "node" && repositoryNode === undefined)
+    throw new DavitError("conflict", `there is no node ${repository.node}, where the backups are`);
+  const login = Object.entries(settings.login).map(([variable, value]) => [variable, decrypt(value)]);
+  return {
+    node,
+    volumeId: `cluster-${createHash("sha256").update(label).digest("hex").slice(0, 16)}`,
+    sourceVolumeName: label,
+    folder: CLUSTER_FOLDER,
+    repository,
+    repositoryAsWritten: settings.repository,
+    repositoryNode,
+    sftpNode: sftpNodeOf(state, repository),
+    secrets: { ...Object.fromEntries(login), RESTIC_PASSWORD: btoa(recoveryPassword(recoveryKey, CLUSTER_FOLDER)) },
   };
 }
 

@@ -3,7 +3,7 @@
 // that backups that hang delay no restore. The stacks of confined tokens have smaller shares, and leave room for others.
 
 import { confinedPatternsOf } from "#core/facts/access/confined-stacks.ts";
-import type { Node } from "#core/model/records.ts";
+import type { Node, Volume } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 
 const MAX_OF_KIND_FOR_CONFINED_PATTERN = 4;
@@ -37,6 +37,11 @@ export function slotsFor(
   return nodes
     .filter((node) => node !== undefined)
     .flatMap(({ id, name }) => counts.map((count) => ({ ...count, key: `${id} ${count.key}`, nodeName: name })));
+}
+
+/** Keeps a volume's own backup and that of the whole cluster apart. Each runs the commands `before` and `after`. */
+export function readerSlotOf({ id, name }: Volume, nodeName: string): Slot {
+  return { key: `reader ${id}`, max: 1, noun: `backup of ${name}`, nodeName };
 }
 
 /** The volume controllers share one instance. */

@@ -3,6 +3,7 @@
 // reason why a run cannot proceed, or the volume, node and repository to use.
 
 import { recoveryPassword } from "#auth/recovery-key.ts";
+import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
 import { type MomentPlan, planMoment, settleMoment } from "#core/backups/moments.ts";
 import { checkForeignBackups } from "#core/backups/ownership.ts";
 import { beginBackup, heldUntilMs, planBackup, repositoryCreation, settleBackup } from "#core/backups/plan-backup.ts";
@@ -56,10 +57,10 @@ import {
 import { applyChanges, copyState, type State } from "#core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
-import { type ReadyBackup, sourceTargetOf, type Target, volumeTargetOf } from "./backup-targets.ts";
+import { clusterTargetOf, type ReadyBackup, sourceTargetOf, type Target, volumeTargetOf } from "./backup-targets.ts";
 import type { ResticClient } from "./clients/restic-client.ts";
 import { type ReadAtOneMoment, SharedMoments } from "./clients/shared-moments.ts";
-import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
+import { type NodeSlots, readerSlotOf, type Slot, slotsFor } from "./node-slots.ts";
 
 /** Maximum time between schedule checks. It applies even if the next run is far away, because the clock may jump. */
 const CHECK_INTERVAL_MS = 30_000;
@@ -357,7 +358,8 @@ export class VolumeBackupController extends Controller {
     const { id: snapshot, atMs } = await restic
       .restore({ ...target, signal }, name, run.latestAtRequest ?? run.snapshot ?? "latest", run.deletableFingerprint)
       .finally(() => this.#input.onRestoreEnded(readiness.node.id));
-    const repository = target.sourceVolumeName === name ? target.repositoryAsWritten : undefined;
+    const repository =
+      target.sourceVolumeName === name && target.folder === undefined ? target.repositoryAsWritten : undefined;
     const staged = { id, runId: run.id, nowMs: clock.nowMs(), snapshot, atMs, repository };
     const isConnected = (nodeId: NodeId): boolean => worldOf(queue.state).presence.get(nodeId) === "ready";
     await queue.commit(recordRestoreStaged(staged, { isConnected, worldOf }, commandContext()));
@@ -486,6 +488,7 @@ export class VolumeBackupController extends Controller {
    * has backups is used.
    */
   async #findTargetToRead(readiness: ReadyBackup, source?: BackupSource): Promise<Target> {
+    if (source?.isOfCluster === true) return this.#clusterTarget(source, readiness);
     if (source !== undefined) return this.#sourceTarget(source, readiness, readiness.volume.id);
     const { queue, worldOf } = this.context;
     const volume = queue.state.volume.get(readiness.volume.id) ?? readiness.volume;
@@ -508,6 +511,14 @@ export class VolumeBackupController extends Controller {
       }
     }
     throw new DavitError("unavailable", reasons.join("; "));
+  }
+
+  #clusterTarget({ repository, volume: name }: BackupSource, { node, volume }: ReadyBackup): Target {
+    const { state } = this.context.queue;
+    const backup = clusterBackupOf(state);
+    if (backup?.repository !== repository)
+      throw new DavitError("conflict", `the cluster is no longer backed up to ${repository}`);
+    return { ...clusterTargetOf({ ...this.#input, state }, backup, node, name), volumeId: volume.id };
   }
 
   #targetOf(readiness: ReadyBackup, state = this.context.queue.state): Target {
@@ -562,7 +573,9 @@ function unreadableError({ kind, reason }: Exclude<BackupReadiness, { kind: "pro
 function slotsOfBackup(state: State, readiness: BackupReadiness, run?: BackupRun): readonly Slot[] {
   if (readiness.kind !== "proceed") return [];
   const kind = run?.kind === "restore" ? "restores" : "backups";
-  return slotsFor(state, kind, readiness.volume.stack, [readiness.node, readiness.repositoryNode]);
+  const { volume, node, repositoryNode } = readiness;
+  const slots = slotsFor(state, kind, volume.stack, [node, repositoryNode]);
+  return run?.kind === "backup" ? [...slots, readerSlotOf(volume, node.name)] : slots;
 }
 
 /** A free slot goes to a restore first, and then to the run that has waited longest. */

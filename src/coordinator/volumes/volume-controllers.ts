@@ -30,6 +30,7 @@ export type VolumeControllers = {
   readonly backups: VolumeBackupController;
   readonly stagingCleanup: StagingCleanupController;
   readonly databases: DatabaseController;
+  readonly slots: NodeSlots;
   /** In the order in which they start. */
   readonly all: readonly Controller[];
 };
@@ -67,5 +68,5 @@ export function createVolumeControllers(
     stagingCleanup,
     databases,
   ];
-  return { transfers, backups, stagingCleanup, databases, all };
+  return { transfers, backups, stagingCleanup, databases, slots, all };
 }

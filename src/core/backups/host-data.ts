@@ -1,5 +1,5 @@
-// Lists the data that is lost with its node and that davit cannot back up: folders of the host, and the volumes that
-// images declare. Pure.
+// Lists the data outside of volumes that is lost with its node, because no backup of the whole cluster has it: folders
+// of the host, and the volumes that images declare. Pure.
 
 import type { HostDataView } from "#contract/monitoring/status.ts";
 import { compareBy } from "../base/compare.ts";
@@ -8,15 +8,18 @@ import { isGlobalService } from "../facts/volumes/copies.ts";
 import { isOnNetwork, isWithin } from "../facts/volumes/host-folders.ts";
 import { findImageVolumePin, tyingImagePaths } from "../facts/volumes/image-volumes.ts";
 import { isSystemPath, plainPath, tyingDataOf } from "../facts/volumes/local-data.ts";
+import type { SavedData } from "../model/cluster/cluster-backup.ts";
 import type { Service } from "../model/records.ts";
 import { isNodeLocalVolume } from "../model/services/service-spec.ts";
 import { type State, volumeByName } from "../model/world.ts";
+import { clusterBackupOf, entriesOf } from "./cluster/entries.ts";
 
 const LOG_FOLDER = "/var/log";
 
 /** A folder that several services write on the same nodes is listed once. Data counts once a task has been placed. */
 export function hostDataOf(state: State, services: readonly Service[]): readonly HostDataView[] {
   const tasksByService = Map.groupBy(state.task.values(), ({ serviceId }) => serviceId);
+  const saved = entriesOf(clusterBackupOf(state) ?? { stacks: [] }).flatMap(({ data }) => data);
   const found = services
     .filter((service) => !isGlobalService(service) && service.expiresAtMs === undefined)
     .toSorted(compareBy(({ name }) => name))
@@ -32,7 +35,10 @@ export function hostDataOf(state: State, services: readonly Service[]): readonly
           kind,
           path,
           service: service.name,
-          nodes: local.flatMap((id) => state.node.get(id)?.name ?? []).sort(),
+          nodes: local
+            .flatMap((id) => state.node.get(id)?.name ?? [])
+            .filter((node) => !isSaved(saved, { kind, path, service: service.name }, node))
+            .sort(),
         };
       });
     })
@@ -41,6 +47,18 @@ export function hostDataOf(state: State, services: readonly Service[]): readonly
     JSON.stringify([path, kind === "host_folder" ? nodes : service]),
   );
   return [...byPlace.values()].flatMap((same) => same.slice(0, 1));
+}
+
+function isSaved(
+  saved: readonly SavedData[],
+  { kind, path, service }: Omit<HostDataView, "nodes">,
+  node: string,
+): boolean {
+  return saved.some((one) =>
+    kind === "host_folder"
+      ? one.kind === kind && one.node === node && isWithin(path, one.name)
+      : one.name === `${service}:${path}`,
+  );
 }
 
 function placesOf(state: State, service: Service): readonly Pick<HostDataView, "kind" | "path">[] {

@@ -112,3 +112,27 @@ function apartWarnings(volumes: readonly string[]): readonly string[] {
 function liveWarning(reason: string): string {
   return `the backup does not show one moment, so a database in it may be damaged: ${reason}. For a large, busy database, back up a dump with 'before'; for plain files, 'pause: false' ends this warning (davit help volume-backups)`;
 }
+
+type Linkable = { readonly node: string; readonly services: readonly { readonly id: string }[] };
+
+/** Returns the first of the data on the same node that is linked to `data` in the same way. */
+export function linkedGroupOf<Data extends Linkable>(data: Data, all: readonly Data[]): Data {
+  const linked = new Set([data]);
+  for (const member of linked)
+    for (const other of all)
+      if (other.node === data.node && other.services.some(({ id }) => member.services.some((one) => one.id === id)))
+        linked.add(other);
+  return all.find((one) => linked.has(one)) ?? data;
+}
+
+/** Says where the data of a stack does not show one moment. */
+export function stackMomentWarnings(moments: readonly (MomentResult & { readonly name: string })[]): readonly string[] {
+  const live = moments.flatMap(({ name, liveReason }) =>
+    liveReason === undefined ? [] : `${name}: ${liveWarning(liveReason)}`,
+  );
+  const groups = new Set(moments.map(({ volumes }) => volumes.toSorted().join(" and ")));
+  if (groups.size <= 1 || live.length > 0) return live;
+  return [
+    `one pause was not enough for the whole stack, so these show different moments: ${[...groups].join("; ")}. Leave out large data that changes often with davit backup --exclude, or back up a dump (davit help volume-backups)`,
+  ];
+}

@@ -65,6 +65,8 @@ export const FIRST_PROTOCOL = {
   heldRequests: 10,
   /** Agents ignore health checks that fail during a pause on another node. */
   pauseReports: 11,
+  /** Agents back up folders of their host, share a moment with other nodes, and restore data for a rebuild. */
+  clusterBackups: 11,
 } as const;
 
 export type Feature = keyof typeof FIRST_PROTOCOL;

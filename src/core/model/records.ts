@@ -10,7 +10,9 @@ import type { StackGrants } from "./access/grants.ts";
 import type { LimitSetting } from "./access/limits.ts";
 import type { RegistryLogin } from "./access/registry-login.ts";
 import type { Secret, SecretValue } from "./access/secret.ts";
+import type { ClusterBackup, ClusterOrigin } from "./cluster/cluster-backup.ts";
 import type { NotificationChannel } from "./cluster/notification-channel.ts";
+import type { Rebuild } from "./cluster/rebuild.ts";
 import type { RestoreRecord } from "./cluster/restore.ts";
 import type { Deployment, Leaving } from "./deployment.ts";
 import type { AcmeAccount, CertificateAuthority, Certificate } from "./network/certificate.ts";
@@ -95,6 +97,11 @@ export type Cluster = {
   readonly unreportedHosts?: readonly UnreportedHost[];
   /** Present from a restore of the coordinator until the user dismisses its warnings. */
   readonly restore?: RestoreRecord;
+  /** Present while the whole cluster is backed up. */
+  readonly backup?: ClusterBackup;
+  /** Present from `davit init --from` until all data is back, or until the user dismisses its warnings. */
+  readonly rebuild?: Rebuild;
+  readonly origin?: ClusterOrigin;
   /** The unused volumes of stacks whose lost changes the user has dismissed. A lost version may have written to them. */
   readonly possiblyUsedVolumeIds?: readonly VolumeId[];
   /** The names of removed objects that other, confined stacks cannot take without a grant. */

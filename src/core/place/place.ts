@@ -4,6 +4,7 @@
 
 import { compareText } from "../base/compare.ts";
 import type { NodeId } from "../base/ids.ts";
+import { rebuildWaitReason } from "../facts/cluster/rebuild.ts";
 import type { NodeLabel } from "../facts/nodes/constraint.ts";
 import { engineDownCondition } from "../facts/nodes/nodes.ts";
 import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
@@ -176,9 +177,11 @@ export function placeReplacement(
 
 /**
  * Returns the only node on which a task may run, with its name for messages. Returns a reason if that node does not
- * exist, or undefined if the task can run on any node.
+ * exist or a rebuild holds the task back, or undefined if the task can run on any node.
  */
 function fixedNodeOrReason({ world, cluster, request }: SchedulingContext): FixedNode | string | undefined {
+  const rebuildReason = rebuildWaitReason(world.state, request.serviceId);
+  if (rebuildReason !== undefined) return rebuildReason;
   const usagesOf = (id: NodeId): readonly NodeUsage[] => [cluster.usageOf(id)].filter((usage) => usage !== undefined);
   const nameOf = (id: NodeId): string => world.state.node.get(id)?.name ?? "a removed node";
   if (request.boundNodeId !== undefined)

@@ -18,6 +18,7 @@ import type { ErrorsByRoute } from "../usage/route-errors.ts";
 import type { AgeMsOf } from "../volumes/data-advice.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
 import { channelProblems } from "./channels.ts";
+import { clusterBackupProblems } from "./cluster-backups.ts";
 import { controllerProblems } from "./controllers.ts";
 import { storageProblems, type StorageStatus } from "./coordinator.ts";
 import { type CoordinatorFacts, findRuntimeFailures, nodeProblems } from "./nodes.ts";
@@ -91,6 +92,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
       views.storage.hostName,
       views.serviceRecords.map(({ service }) => service.id),
     ),
+    ...clusterBackupProblems(views.cluster ?? {}, views.storage.hostName, nowMs),
     ...(views.registryLogins ?? []).flatMap(registryProblems),
     ...tokenProblems(views.tokens, nowMs),
     ...grantProblems(views.tokens, views.stackGrants ?? [], nowMs),

@@ -1,6 +1,8 @@
-// Defines the requests from the coordinator to an agent to run restic on a volume's backup repository. Data only.
+// Defines the requests from the coordinator to an agent to run restic on a volume's backup repository. Pure.
 
+import type { BackupRepository } from "../model/volumes/backup-repository.ts";
 import type { Snapshot, SnapshotResult } from "../model/volumes/volume-backup.ts";
+import type { ClusterBackupOperations, ClusterResticOperations } from "./cluster-backup-calls.ts";
 import type { PeerListener, PeerRoute } from "./peer-route.ts";
 import type { VerifyOptions, VerifyResult } from "./verify-calls.ts";
 
@@ -17,6 +19,15 @@ export type RepositoryLocation =
     }
   /** A path on another node. The coordinator connects the request to an SFTP server there. */
   | { readonly kind: "peer"; readonly path: string };
+
+/** `isOwnFolder` says whether a repository on a node is on the one that runs restic. */
+export function locationIn(repository: BackupRepository, folder: string, isOwnFolder: boolean): RepositoryLocation {
+  if (repository.kind === "s3") return { kind: "direct", url: `${repository.url}/${folder}` };
+  const path = `${repository.path}/${folder}`;
+  if (repository.kind !== "sftp") return isOwnFolder ? { kind: "direct", url: path } : { kind: "peer", path };
+  const { host, user = "root", port = 22 } = repository;
+  return { kind: "sftp", host, user, port, path };
+}
 
 export type RepositoryAccess = {
   /** Used to name the volume's temporary files on the node. Only one write operation per volume runs at a time. */
@@ -54,6 +65,11 @@ export type SnapshotRequest = {
   readonly readsAllFiles?: boolean;
   /** The moment of `holdMoment` to read. The snapshot is then marked as incomplete until `confirmSnapshot`. */
   readonly momentId?: string;
+  /**
+   * Set for a backup of the whole cluster. Its index says which snapshots count, so they get no mark, and the node
+   * records nothing beside the data. `volume` may then be a path on the host.
+   */
+  readonly isIndexed?: true;
 };
 
 export type RestoreRequest = {
@@ -73,7 +89,7 @@ export type Retention = Readonly<Record<string, number>>;
  * The operations on a repository. Each operation opens the repository only one time, because a connection to another
  * node cannot be reused.
  */
-export type ResticOperations = {
+export type ResticOperations = ClusterResticOperations & {
   /** Creates the repository with this format version, unless it exists. */
   initRepository: { input: { readonly format: number }; result: null };
   /** Removes the locks whose process has ended on this node, or that nobody has renewed for 30 minutes. */
@@ -134,23 +150,26 @@ export type EmptyRepository = { readonly config: string; readonly keyName: strin
 
 export type BackupOperations = {
   [Name in ResticOperation]: { request: ResticRequest<ResticInput<Name>>; result: ResticResult<Name> };
-} & {
-  /**
-   * For a repository on another node, two operations replace `initRepository`: `draftRepository` returns the files of
-   * an empty repository, and `storeRepository` then writes them to `path`.
-   */
-  draftRepository: { request: ResticRequest<ResticInput<"initRepository">>; result: EmptyRepository };
-  /** Returns true if the repository is new. Agents of davit 0.4.0 do not tell. */
-  storeRepository: { request: { readonly path: string; readonly files: EmptyRepository }; result: boolean | null };
-  /** Serves this node's files to restic on another node. A backup names its folder, and stops if that disk fills up. */
-  serveSftp: { request: { readonly listener: PeerListener; readonly backupFolder?: string | undefined }; result: null };
-  /** Runs the `after` command, which a successful `createSnapshot` of one moment leaves out. */
-  runAfterHook: {
-    request: { readonly volumeId: string; readonly volume: string; readonly hooks: BackupHooks };
-    result: Pick<SnapshotResult, "warnings" | "notes">;
+} & ClusterBackupOperations & {
+    /**
+     * For a repository on another node, two operations replace `initRepository`: `draftRepository` returns the files of
+     * an empty repository, and `storeRepository` then writes them to `path`.
+     */
+    draftRepository: { request: ResticRequest<ResticInput<"initRepository">>; result: EmptyRepository };
+    /** Returns true if the repository is new. Agents of davit 0.4.0 do not tell. */
+    storeRepository: { request: { readonly path: string; readonly files: EmptyRepository }; result: boolean | null };
+    /** Serves this node's files to restic on another node. A backup names its folder, and stops if that disk fills up. */
+    serveSftp: {
+      request: { readonly listener: PeerListener; readonly backupFolder?: string | undefined };
+      result: null;
+    };
+    /** Runs the `after` command, which a successful `createSnapshot` of one moment leaves out. */
+    runAfterHook: {
+      request: { readonly volumeId: string; readonly volume: string; readonly hooks: BackupHooks };
+      result: Pick<SnapshotResult, "warnings" | "notes">;
+    };
+    checkBackupFolder: { request: BackupFolderRequest; result: BackupFolderResponse };
   };
-  checkBackupFolder: { request: BackupFolderRequest; result: BackupFolderResponse };
-};
 
 /** The tag of a snapshot that lacks files, or whose check has failed or is still to come. */
 export const INCOMPLETE_TAG = "davit-incomplete";

@@ -12,7 +12,15 @@ export type MomentRequest = {
   readonly volumes: readonly string[];
   /** With it, the containers are paused even if no file changes just now, and more files are copied. */
   readonly earlier?: EarlierAttempts | undefined;
+  /**
+   * Set if other nodes share the moment, which then gets this ID. The agent outputs each `MomentStep` that it reaches,
+   * and goes on when it gets a byte of input.
+   */
+  readonly sharedId?: string;
 };
+
+/** A node pauses when all are `ready`, and resumes when all have `paused`. So at one moment no program runs. */
+export type MomentStep = { readonly kind: "ready" | "paused" };
 
 /** After `changed`, another attempt may succeed. */
 export type MomentFailure = { readonly kind: "changed" | "impossible"; readonly reason: string };

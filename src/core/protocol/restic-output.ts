@@ -1,6 +1,7 @@
 // Parses what restic 0.12 to 0.18 prints. Used by the agent, and by the coordinator on behalf of older agents. Pure.
 
 import { indicatesRepositoryDamage } from "../backups/volume-backups.ts";
+import type { ListedSnapshot } from "../model/cluster/cluster-backup.ts";
 import type { BackupProgress, Snapshot } from "../model/volumes/volume-backup.ts";
 import {
   BEFORE_SKIPPED_TAG,
@@ -16,7 +17,8 @@ const MAX_LISTED_FILES = 3;
 /** restic gives the cause of a failure in its last few lines. */
 const MAX_ERROR_LINES = 3;
 
-type ListedSnapshot = {
+type SnapshotJson = {
+  readonly hostname?: string;
   readonly short_id: string;
   readonly time: string;
   readonly original?: string;
@@ -35,19 +37,26 @@ export function parseLastJsonLine(output: string): unknown {
 
 /** Parses `restic snapshots --json`. Returns the oldest first. */
 export function parseSnapshots(output: string, parseTime: (iso: string) => number): readonly Snapshot[] {
-  return snapshotsOf((parseLastJsonLine(output) ?? []) as readonly ListedSnapshot[], parseTime);
+  return snapshotsOf((parseLastJsonLine(output) ?? []) as readonly SnapshotJson[], parseTime);
+}
+
+/** Like `parseSnapshots`, for a repository with several labels. */
+export function parseRepositoryListing(output: string, parseTime: (iso: string) => number): readonly ListedSnapshot[] {
+  return ((parseLastJsonLine(output) ?? []) as readonly SnapshotJson[])
+    .map(({ short_id: id, time, hostname: label = "", tags = [] }) => ({ id, atMs: parseTime(time), label, tags }))
+    .sort((a, b) => a.atMs - b.atMs);
 }
 
 /** Parses `restic forget --dry-run --json`. Returns the snapshots that the policy does not keep, oldest first. */
 export function parseExpiredSnapshots(output: string, parseTime: (iso: string) => number): readonly Snapshot[] {
-  const groups = (parseLastJsonLine(output) ?? []) as readonly { readonly remove: readonly ListedSnapshot[] | null }[];
+  const groups = (parseLastJsonLine(output) ?? []) as readonly { readonly remove: readonly SnapshotJson[] | null }[];
   return snapshotsOf(
     groups.flatMap(({ remove }) => remove ?? []),
     parseTime,
   );
 }
 
-function snapshotsOf(listed: readonly ListedSnapshot[], parseTime: (iso: string) => number): readonly Snapshot[] {
+function snapshotsOf(listed: readonly SnapshotJson[], parseTime: (iso: string) => number): readonly Snapshot[] {
   return listed
     .map(({ short_id: id, time, original, tags = [], excludes = [], summary }): Snapshot => ({
       id,

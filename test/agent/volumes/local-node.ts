@@ -34,6 +34,7 @@ export class LocalNode {
   /** Is called before each operation starts. */
   beforeOperation: (name: string) => void = () => undefined;
   readonly volumes: EngineVolumes = {
+    containersWriting: async () => [],
     list: async () => readdirSync(`${this.root}/volumes`).map((name) => this.#volume(name)),
     inspect: async (name) => (existsSync(`${this.root}/volumes/${name}`) ? this.#volume(name) : undefined),
     create: async (name) => {

@@ -188,6 +188,7 @@ test("ten nodes accept a coordinator restored from an old backup, no container r
   const restorer = createRestorer({
     clock: { ...clockOf(cluster), after: () => ({ cancel: () => undefined }) },
     random: createSystemRandom(),
+    nextRunTime: createNextRunCalculator(),
     hasher: createHasher(),
     files: { open: (path) => openStore({ dataDir: path, clock: cluster.clock }), replace: replaceStoreData },
     openNodeConnections: () => ({

@@ -15,6 +15,7 @@ import type { Change, Node } from "#core/model/records.ts";
 import type { Restorer, UnpackedBackup } from "#ports/restorer.ts";
 import { openStore, replaceStoreData } from "#store/open.ts";
 import { packBackup } from "#store/pack-backup.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
 import { createHasher } from "#system/hasher.ts";
 import { createSystemRandom } from "#system/random.ts";
 import { CLUSTER_ID, NODE_ID, sectionsOf, taskAssignmentOf, NODE } from "#test/agent/agent-world.ts";
@@ -96,6 +97,7 @@ function restorerFor(world: AgentWorld | undefined, changes: Partial<RestorerInp
   return createRestorer({
     clock: world?.clock ?? agentWith(keys).clock,
     random: createSystemRandom(),
+    nextRunTime: createNextRunCalculator(),
     hasher: createHasher(),
     files: { open: (dataDir) => openStore({ dataDir, clock: CLOCK }), replace: replaceStoreData },
     openNodeConnections: () => ({

@@ -62,6 +62,21 @@ export class DockerVolumes implements EngineVolumes {
     return containers;
   }
 
+  async containersWriting(matches: (hostPath: string) => boolean): Promise<readonly MountingContainer[]> {
+    const devices = new Map((await this.list()).map(({ name, options }) => [name, options["device"]]));
+    const call = { query: { all: "1" }, description: "list the containers" };
+    const containers: MountingContainer[] = [];
+    for (const json of (await this.#http.json("/containers/json", call)) as readonly ContainerListJson[]) {
+      const paths = (json.Mounts ?? []).flatMap(({ Name, Source, RW }) =>
+        RW === false ? [] : ((Name ? devices.get(Name) : Source) ?? []),
+      );
+      if (!paths.some(matches)) continue;
+      const container = readListedContainer(json);
+      containers.push({ ...container, state: await this.#currentStateOf(container) });
+    }
+    return containers;
+  }
+
   /**
    * Docker updates its list only after it has saved a container to disk. If the disk is full when a pause ends, the list
    * shows the container as paused from then on, although it writes. If a pause has caught the start of a command, Docker

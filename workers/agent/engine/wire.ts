@@ -23,7 +23,14 @@ export type ContainerListJson = {
   readonly ImageID: string;
   readonly Labels?: Readonly<Record<string, string>>;
   readonly State: string;
-  readonly Mounts?: readonly { readonly Name?: string; readonly Destination: string; readonly RW?: boolean }[] | null;
+  readonly Mounts?:
+    | readonly {
+        readonly Name?: string;
+        readonly Source?: string;
+        readonly Destination: string;
+        readonly RW?: boolean;
+      }[]
+    | null;
 };
 
 export type ContainerInspectJson = {

@@ -3,6 +3,7 @@
 // dismisses the warnings left after the coordinator was restored from a backup.
 
 import type * as contract from "#contract/monitoring/status.ts";
+import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
 import { hostDataOf } from "#core/backups/host-data.ts";
 import { dismissRestoreWarnings } from "#core/commands/cluster/restore.ts";
 import { withAdminNotes } from "#core/confinement/hidden-texts.ts";
@@ -19,11 +20,13 @@ import { type ClusterViews, findProblems } from "#core/problems/find-problems.ts
 import { placementProblems } from "#core/problems/placement.ts";
 import { groupMissing } from "#core/problems/restore.ts";
 import { sharedDatabaseProblems } from "#core/problems/shared-databases.ts";
+import { dismissRebuild } from "#core/restore/rebuild/steps.ts";
 import packageJson from "../../../../package.json" with { type: "json" };
 import { type Handlers, mutate } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies, ViewDependencies } from "../../server/dependencies.ts";
 import { taskView } from "../../views/base/task-views.ts";
+import { toIsoTime } from "../../views/base/view-helpers.ts";
 import { recoveryOptionsOf, taskUnavailableVolumeHint } from "../../views/diagnosis/data-hint.ts";
 import { certificateViews } from "../../views/network/certificate-views.ts";
 import { nodeViews } from "../../views/nodes/node-views.ts";
@@ -47,21 +50,27 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
         (one) => stack === undefined || matchesStack(stack, one.stack),
       );
       const hostDataWithoutBackup = hostDataOf(state, services);
+      const { repository, lastRun } = clusterBackupOf(state) ?? {};
+      const lastAt = lastRun !== undefined && lastRun.failure === undefined && { lastAt: toIsoTime(lastRun.atMs) };
       const found = {
         problems,
+        ...(repository !== undefined && { backup: { repository, ...lastAt } }),
         ...(volumesWithoutBackup.length > 0 && { volumesWithoutBackup }),
         ...(hostDataWithoutBackup.length > 0 && { hostDataWithoutBackup }),
       };
       return stack === undefined ? { ...found, controllers: views.controllers } : { stack, ...found, controllers: [] };
     },
     "DELETE /v1/restore-warnings": async ({ actor }) => {
+      const { rebuild, restore } = findCluster(deps.backend.world().state) ?? {};
+      const absent = rebuild && (await mutate(deps, actor, "rebuild.dismiss", dismissRebuild())).result;
+      if (absent !== undefined && restore === undefined) return { unresolved: absent };
       const { result } = await mutate(deps, actor, "restore.dismiss", dismissRestoreWarnings());
       const endedHolds = result.flatMap((item) =>
         item.kind === "service" && item.heldVolumes !== undefined
           ? `the newest mounts of ${item.name}, which can now start on ${item.heldVolumes.join(", ")}`
           : [],
       );
-      return { unresolved: [...groupMissing(result).map(({ title }) => title), ...endedHolds] };
+      return { unresolved: [...(absent ?? []), ...groupMissing(result).map(({ title }) => title), ...endedHolds] };
     },
   };
 }

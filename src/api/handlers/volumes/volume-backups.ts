@@ -11,6 +11,7 @@ import {
   backupRecordOf,
   repositoryOf,
 } from "#core/backups/volume-backups.ts";
+import { compareBy } from "#core/base/compare.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { optionalField } from "#core/base/optional-field.ts";
@@ -43,6 +44,7 @@ import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { toIsoTime } from "../../views/base/view-helpers.ts";
 import { volumeBackupView } from "../../views/volumes/backup-views.ts";
+import { findClusterSnapshot, listClusterSnapshots } from "./cluster-snapshots.ts";
 import { findEarlierBackups } from "./earlier-backups.ts";
 
 export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof contract> {
@@ -70,8 +72,12 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
       const isConnected = (id: NodeId): boolean => backend.world().presence.get(id) === "ready";
       const input = { snapshot, node, deletePrevious, worldOf, isConnected };
       if (from === undefined)
-        return await runCommand(request, "volume.restore", ref, (id) =>
-          prepareRestore(backend, restoreVolume, { ...input, ref: id }),
+        return await runCommand(request, "volume.restore", ref, async (id) =>
+          prepareRestore(backend, restoreVolume, {
+            ...input,
+            ref: id,
+            ...(await findClusterSnapshot(backend, id, snapshot)),
+          }),
         );
       const { source, snapshots, volume } = await resolveSourceSnapshots(deps, request.actor, "volume.restore", {
         ref,
@@ -142,11 +148,20 @@ async function snapshotViews(
   nodeRef: string | undefined,
 ): Promise<readonly SnapshotView[]> {
   const { state } = deps.backend.world();
-  const { keptBackups } = backupRecordOf(state, findByNameOrId("volume", state.volume.values(), ref).id);
-  return (await listSnapshots(deps, actor, ref, nodeRef)).map((snapshot) => ({
-    ...snapshotView(snapshot),
-    ...(snapshot.atMs <= (keptBackups?.untilMs ?? -Infinity) && { isKept: true as const }),
-  }));
+  const volume = findByNameOrId("volume", state.volume.values(), ref);
+  const { keptBackups } = backupRecordOf(state, volume.id);
+  const ofCluster = await listClusterSnapshots(deps, actor, volume);
+  const own = await listSnapshots(deps, actor, ref, nodeRef).catch((error: unknown) => {
+    if (ofCluster.length > 0 && error instanceof DavitError && error.code === "not_found") return [];
+    throw error;
+  });
+  return [
+    ...own.map((one) => ({
+      ...snapshotView(one),
+      ...(one.atMs <= (keptBackups?.untilMs ?? -Infinity) && { isKept: true as const }),
+    })),
+    ...ofCluster.map((one) => ({ ...snapshotView(one), isOfCluster: true as const })),
+  ].sort(compareBy(({ at }) => at));
 }
 
 /**

@@ -1,6 +1,7 @@
 // Builds the API's view of a volume's backups.
 
 import type { VolumeBackupView } from "#contract/volumes/backups.ts";
+import { savedVolumeOf } from "#core/backups/cluster/entries.ts";
 import { intendedConsistencyOf } from "#core/backups/consistency.ts";
 import { hasProtectedBackups, holdsOf, lastBackupWarnings } from "#core/backups/holds.ts";
 import { hasSameOriginAsLastBackup } from "#core/backups/kept-backups.ts";
@@ -30,6 +31,21 @@ import { toIsoTime } from "../base/view-helpers.ts";
  * service gets its own volume.
  */
 export function volumeBackupView(state: State, volume: Volume): VolumeBackupView | undefined {
+  const own = ownBackupView(state, volume);
+  const saved = savedVolumeOf(state, volume.name);
+  if (saved?.snapshot === undefined || (own?.lastAt ?? "") >= toIsoTime(saved.atMs)) return own;
+  const { isOfEarlierData: _isEarlier, pauseMs: _pauseMs, ...rest } = own ?? {};
+  const { generation } = pinOf(state, volume.id).lineage ?? {};
+  const isOfEarlierData = generation !== undefined && generation !== (saved.generation ?? generation);
+  return {
+    ...rest,
+    ...lastBackupFields({ ...saved, snapshot: saved.snapshot }),
+    isOfCluster: true,
+    ...(isOfEarlierData && { isOfEarlierData }),
+  };
+}
+
+function ownBackupView(state: State, volume: Volume): VolumeBackupView | undefined {
   const record = state.volumeBackup.get(volume.id);
   if (volume.perReplica === true || (record === undefined && volume.backup === undefined)) return undefined;
   const { lastBackup, nextRuns: dueTimes, run, lastFailures: failuresByKind = {} } = record ?? {};

@@ -1,5 +1,5 @@
-// Defines `davit backup FILE`, which saves a consistent snapshot of the running coordinator's data. A new coordinator
-// can start from it.
+// Defines `davit backup`. With a file, it saves a consistent snapshot of the running coordinator's data, from which a new
+// coordinator can start. Without one, it backs up the whole cluster: see backup-cluster.ts.
 
 import { statSync } from "node:fs";
 import { resolve } from "node:path";
@@ -7,31 +7,56 @@ import { buildCommand } from "@stricli/core";
 import { DavitError } from "#core/base/errors.ts";
 import type { BackupManifest } from "#core/model/cluster/backup.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
-import { booleanFlag } from "../../base/flags.ts";
+import { booleanFlag, repeatableFlag, stringFlag } from "../../base/flags.ts";
+import { KEY_FILE_FLAG } from "../../operations/volumes/repository-login.ts";
+import type { ClusterBackupFlags } from "./backup-cluster.ts";
 import { throwIfExists, verifyBackup, saveFile } from "./backup-file.ts";
 
-type Flags = { readonly force: boolean; readonly json: boolean };
-
-export const backup = buildCommand<Flags, [string], CliContext>({
+export const backup = buildCommand<ClusterBackupFlags, [string?], CliContext>({
   docs: {
-    brief: "back up the coordinator's state, including its keys",
+    brief: "back up the whole cluster, now and every night",
     fullDescription:
-      "Backs up the coordinator's state, including its keys, to a tar.gz archive. The coordinator keeps running. Whoever has this file controls the cluster: protect it like root's SSH key. It does not contain the data of volumes. davit help backup describes how to restore it.",
+      "With --to, davit backs up the data of all stacks, their stored images, and the cluster's settings and secrets, now and from then on. davit init --from brings all of it back on new hosts. The keys for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Without arguments, it makes such a backup now. With FILE, it saves only the coordinator's state and keys, without any data, as a tar.gz archive. Whoever has that file controls the cluster. See davit help backup.",
   },
   parameters: {
     positional: {
       kind: "tuple",
-      parameters: [{ brief: "file to write; - writes to standard output", parse: String, placeholder: "FILE" }],
+      parameters: [
+        {
+          brief: "file for the coordinator's state; - writes to standard output",
+          parse: String,
+          placeholder: "FILE",
+          optional: true,
+        },
+      ],
     },
     flags: {
-      force: booleanFlag("replace the file if it exists"),
+      to: stringFlag(
+        "REPOSITORY",
+        "where the backups go: sftp:USER@HOST:/PATH, s3:https://HOST/BUCKET, NODE:/PATH or /PATH",
+      ),
+      keyFile: KEY_FILE_FLAG,
+      include: repeatableFlag("NAME", "also back up this volume, folder or stack"),
+      exclude: repeatableFlag("NAME", "leave out this volume, folder or stack; a rebuild starts it empty"),
+      schedule: stringFlag("CRON", "when to back up, in UTC (default: 0 3 * * *)"),
+      off: booleanFlag("end the backups; the repository keeps those that it has"),
+      force: booleanFlag("replace FILE; or go on after another cluster's backups, and accept that data has shrunk"),
+      yes: booleanFlag("do not ask"),
       json: JSON_FLAG,
     },
+    aliases: { y: "yes" },
   },
   func: runBackup,
 });
 
-async function runBackup(this: CliContext, { force, json }: Flags, file: string): Promise<void> {
+async function runBackup(this: CliContext, flags: ClusterBackupFlags, file?: string): Promise<void> {
+  const { force, json } = flags;
+  const { backUpCluster, changesSetting } = await import("./backup-cluster.ts");
+  if (file === undefined) return await backUpCluster(this, flags);
+  if (changesSetting(flags) || flags.off)
+    throw new DavitError("invalid_input", "a file gets only the coordinator's state, so it takes no setting", {
+      hint: `leave out ${file}`,
+    });
   if (file === "-") return await writeBackupToStdout(this);
   const path = resolve(this.cwd, file);
   if (!force) throwIfExists(path);

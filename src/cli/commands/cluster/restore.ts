@@ -9,7 +9,7 @@ import { parseBytes } from "#compose/values/values.ts";
 import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
 import { parseStateBackupName } from "#core/model/cluster/state-backup.ts";
 import type { UnpackedBackup } from "#ports/restorer.ts";
-import { type CliContext, printInfo, printResult } from "../../base/context.ts";
+import { type CliContext, printInfo, printResult, printVerbatim } from "../../base/context.ts";
 import { booleanFlag, parsedFlag, stringFlag } from "../../base/flags.ts";
 import { connectTo, withSshHint } from "../../connection/connect.ts";
 import { restoreData } from "../../operations/install/restore-data.ts";
@@ -36,6 +36,8 @@ type Flags = {
   readonly dismiss: boolean;
   /** True if the restore runs as part of `davit up --restore-from`. The help does not show this flag. */
   readonly isForUp: boolean;
+  /** The step that `davit init --from` runs on its first host. The help does not show this flag either. */
+  readonly rebuild?: string;
 };
 
 /** Error codes that only indicate that an earlier run has already restored the data. */
@@ -73,8 +75,11 @@ export const restore = buildCommand<Flags, [string?], CliContext>({
       maxSize: parsedFlag("SIZE", parseSize, "refuse a backup that unpacks to more than this (default: 1GB)"),
       force: booleanFlag("replace newer data, and take over the nodes from a running coordinator"),
       yes: booleanFlag("do not ask for confirmation"),
-      dismiss: booleanFlag("restore nothing: end the warnings that davit status shows since the last restore"),
+      dismiss: booleanFlag(
+        "restore nothing: end the warnings that davit status shows since the last restore, or end a rehearsal",
+      ),
       isForUp: { kind: "boolean", brief: "run as part of davit up --restore-from", default: false, hidden: true },
+      rebuild: { ...stringFlag("STEP", "run as part of davit init --from"), hidden: true },
     },
     aliases: { y: "yes" },
   },
@@ -83,6 +88,7 @@ export const restore = buildCommand<Flags, [string?], CliContext>({
 
 async function runRestore(this: CliContext, flags: Flags, file?: string): Promise<void> {
   if (flags.dismiss) return await dismissWarnings(this, flags, file);
+  if (flags.rebuild !== undefined) return await runRebuildStep(this, flags.rebuild, file ?? "");
   if (file !== undefined && flags.from !== undefined)
     throw new DavitError("invalid_input", "name either a file or --from, not both");
   const archive = await readArchive(this, file, flags.from);
@@ -114,6 +120,26 @@ async function runRestore(this: CliContext, flags: Flags, file?: string): Promis
   if (!isRestored) return;
   await waitUntilReady(this, dataDir);
   printResult(this, "the coordinator is running with this state; davit status shows what it lacks");
+}
+
+/** Standard input has the recovery key. */
+async function runRebuildStep(context: CliContext, step: string, file: string): Promise<void> {
+  const restorer = await context.restorer();
+  const index = Buffer.concat(await Array.fromAsync(readFile(context, file)));
+  const backup = await unpackBackup([restorer.decryptStateBackup(index, await context.readStdin())]);
+  if (step === "preview") return printVerbatim(context, JSON.stringify(await restorer.rebuild(backup)));
+  const service = findSystemdService();
+  if (service === undefined) throw new DavitError("not_found", "the coordinator is not installed on this machine");
+  // The end of the SSH connection must not leave the coordinator stopped.
+  process.on("SIGHUP", () => undefined);
+  systemctl("stop", UNIT_NAME);
+  try {
+    await restorer.rebuild(backup, service.dataDir);
+    restoreServiceOptions(context, service, backup);
+  } finally {
+    startService();
+  }
+  await waitUntilReady(context, service.dataDir);
 }
 
 async function dismissWarnings(context: CliContext, { from, dataDir, force }: Flags, file?: string): Promise<void> {

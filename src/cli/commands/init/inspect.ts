@@ -4,7 +4,7 @@
 import { lookup } from "node:dns/promises";
 import { createClient } from "#client/client.ts";
 import type { JoinRequest } from "#contract/nodes/nodes.ts";
-import { DavitError } from "#core/base/errors.ts";
+import { DavitError, ignoreNotFound } from "#core/base/errors.ts";
 import { isPrivateIpv4 } from "#core/base/ip-address.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { waitingForRateLimit } from "#ports/rate-limit.ts";
@@ -142,11 +142,16 @@ async function readCluster(
 ): Promise<FoundCluster | undefined> {
   const path = await findRemoteSocket(connection, socketPath);
   const client = createClient({ kind: "dial", dial: socketDialer(connection, path), displayAddress: path });
-  const read = async (): Promise<FoundCluster> => ({
-    ...(await client("GET /v1/version")),
-    nodes: await client("GET /v1/nodes"),
-    roles: (await readStandby({ ...context, client: () => Promise.resolve(client) })) ?? {},
-  });
+  const read = async (): Promise<FoundCluster> => {
+    const nodes = await client("GET /v1/nodes");
+    return {
+      ...(await client("GET /v1/version")),
+      nodes,
+      roles: (await readStandby({ ...context, client: () => Promise.resolve(client) })) ?? {},
+      isEmpty: nodes.length === 0 && (await client("GET /v1/services")).length === 0,
+      rebuild: await client("GET /v1/rebuild").catch(ignoreNotFound),
+    };
+  };
   return await poll(context, {
     read: () => read().catch(() => undefined),
     isDone: (cluster) => cluster !== undefined,

@@ -1,5 +1,6 @@
 // Decides what `davit init` still has to do on the hosts, and finds all that stands in its way. Pure.
 
+import type { RebuildView } from "#contract/cluster/backups.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { ErrorDetail } from "#core/base/errors.ts";
@@ -26,6 +27,9 @@ export type FoundCluster = {
   readonly addressPool: string;
   readonly nodes: readonly Pick<NodeView, "id" | "name" | "address" | "presence" | "edge">[];
   readonly roles: Pick<StandbyView, "primary" | "standby" | "lostStandby">;
+  /** True if it has neither nodes nor services. */
+  readonly isEmpty?: boolean;
+  readonly rebuild?: RebuildView | undefined;
 };
 
 export type Host = {

@@ -30,6 +30,7 @@ import { readSudoPassword, type SshFlags } from "../../operations/nodes/ssh-flag
 import { tableWidth } from "../../render/table.ts";
 import { type AddressChoice, chooseAddresses } from "./addresses.ts";
 import { inspectHost, type OpenHost } from "./inspect.ts";
+import { findRebuildProblems } from "./plan-rebuild.ts";
 import {
   findProblems,
   findWarnings,
@@ -41,36 +42,47 @@ import {
   planInit,
 } from "./plan.ts";
 import { HOST_PROBES } from "./probes.ts";
+import { type BackupSource, installBackup } from "./read-backup.ts";
+import {
+  finishRebuild,
+  type PreparedRebuild,
+  prepareRebuild,
+  readBackupSource,
+  type RebuildFlags,
+  restoreData,
+} from "./rebuild.ts";
 import { renderPlan } from "./render-plan.ts";
-import { changeAddresses, checkMesh, installCoordinator, joinNodes, protect } from "./steps.ts";
+import { changeAddresses, checkMesh, installCoordinator, joinNodes, protect, uploadBinary } from "./steps.ts";
 import { chooseContextName, missingCoordinatorWarning, saveContext, saveHostKeys } from "./user-files.ts";
 
 export type InitFlags = SshFlags &
+  RebuildFlags &
   Pick<InstallFlags, keyof typeof CLUSTER_OPTION_FLAGS> & {
     readonly name?: string;
     readonly noStandby: boolean;
     readonly dryRun: boolean;
-    readonly yes: boolean;
-    readonly verbose: boolean;
   };
 
 export async function initCluster(context: CliContext, flags: InitFlags, targets: readonly string[]): Promise<void> {
   const { env } = context;
   const options = checkFlags(context, flags);
+  const source = await readBackupSource(context, flags, options);
   const { plan, warnings } = await checkHosts(context, flags, targets, options);
-  const name = chooseContextName(env, plan, flags.name);
+  const name = chooseContextName(env, plan, flags.name, source !== undefined);
   printResult(
     context,
     `${renderPlan(plan, tableWidth(context))}\nThis machine knows the cluster as the context ${name}.`,
   );
   for (const line of warnings.flatMap((warning) => warning.split("\n"))) printInfo(context, sanitize(line));
+  if (flags.dryRun && source !== undefined)
+    printInfo(context, "The backup was not read, because the first host needs restic for that.");
   if (flags.dryRun) return;
   await confirm(context, flags, plan);
 
   const { hosts, primary, newStandby } = plan;
   const sshFiles = sshFilesOf(context, flags);
   saveHostKeys(newKeysOf(plan));
-  if (plan.cluster === undefined) await installCoordinator(context, primary, options, flags.verbose);
+  const rebuild = await setUpCoordinator(context, plan, { flags, options, source });
   saveContext(env, name, [primary, ...hosts.filter(({ hasCoordinator }) => hasCoordinator)], sshFiles);
   const client = connectTo(addressesOf({ host: primary.url, sshFiles }, env), env);
   const cluster = new ClusterSelection({ contextName: name }, env);
@@ -80,11 +92,15 @@ export async function initCluster(context: CliContext, flags: InitFlags, targets
     await joinNodes(inCluster, plan, flags);
     if (isDetached(context)) return;
     await checkMesh(inCluster, plan);
+    if (rebuild !== undefined) await restoreData(inCluster, rebuild);
+    if (isDetached(context)) return;
     await protect(inCluster, plan, flags.noStandby);
     if (isDetached(context)) return;
     const standbys = newStandby === undefined ? [] : [newStandby];
     saveContext(env, name, standbys, sshFiles, (await (await client)("GET /v1/version")).clusterId);
-    await printSummary(inCluster, plan);
+    const outcome = rebuild && (await finishRebuild(inCluster));
+    if (isDetached(context)) return;
+    await printSummary(inCluster, plan, outcome);
     const warning = missingCoordinatorWarning(env, name, plan);
     if (warning !== undefined) printInfo(context, warning);
   } finally {
@@ -93,6 +109,23 @@ export async function initCluster(context: CliContext, flags: InitFlags, targets
       printInfo(context, `commands still use another cluster. To choose this one: davit context use ${name}`);
     warnIfEnvOverridesContext(context);
   }
+}
+
+async function setUpCoordinator(
+  context: CliContext,
+  plan: Plan<OpenHost>,
+  {
+    flags,
+    options,
+    source,
+  }: { readonly flags: InitFlags; readonly options: UpFlags; readonly source: BackupSource | undefined },
+): Promise<PreparedRebuild | undefined> {
+  const { primary, cluster } = plan;
+  const rebuild = source && (await prepareRebuild(context, plan, source, flags));
+  if (cluster === undefined && rebuild === undefined) await uploadBinary(context, primary, flags.verbose);
+  if (cluster === undefined) await installCoordinator(context, primary, options, flags.verbose);
+  if (rebuild?.backup !== undefined) await installBackup(context, primary, rebuild.backup);
+  return rebuild;
 }
 
 /** Returns the options for the coordinator. */
@@ -149,6 +182,7 @@ async function checkHosts(
   const details = [
     ...results.flatMap((result) => ("error" in result ? detailsOf(result) : [])),
     ...(plan === undefined ? [] : findProblems(plan, request)),
+    ...(plan === undefined || flags.from === undefined ? [] : findRebuildProblems(plan, flags.from)),
     ...(paths?.problems ?? []),
   ];
   if (plan !== undefined && details.length === 0) return { plan, warnings: findWarnings(plan, request) };
@@ -173,12 +207,21 @@ async function confirm(context: CliContext, { yes, acceptHostKey }: InitFlags, p
     throw new DavitError("conflict", "nothing was changed: you did not agree to the plan");
 }
 
-async function printSummary(context: CliContext, { hosts, joining, cluster }: Plan): Promise<void> {
+async function printSummary(
+  context: CliContext,
+  { hosts, joining, cluster }: Plan,
+  rebuild: { readonly isRehearsal: boolean } | undefined,
+): Promise<void> {
+  if (rebuild?.isRehearsal === true)
+    return printResult(
+      context,
+      "The data is back. This is a rehearsal: the stacks are stopped, because they hold real secrets, and could send mail. Start one with davit start SERVICE. Backups, certificates and notifications stay off until davit restore --dismiss",
+    );
   const client = await context.client();
   const recovery = context.terminal.isTty.stdout
     ? describeRecoveryKey((await client("GET /v1/recovery")).key)
     : "Print the recovery key with davit recovery-key, and keep it outside of the cluster.";
-  printResult(context, `\n${recovery}\n`);
+  if (rebuild === undefined) printResult(context, `\n${recovery}\n`);
   const nodes = await client("GET /v1/nodes");
   const serving = hosts.filter((host) => {
     const node = nodes.find(({ name }) => name === nodeNameOf(host, cluster));
@@ -188,5 +231,8 @@ async function printSummary(context: CliContext, { hosts, joining, cluster }: Pl
   });
   if (serving.length > 0)
     printResult(context, `Point your DNS names to these hosts: ${serving.map(({ login }) => login.host).join(", ")}`);
+  if (rebuild !== undefined)
+    return printResult(context, "The cluster is rebuilt, and its backups go on. Its recovery key is the same.");
+  printResult(context, "To back up everything every night, run davit backup --to REPOSITORY");
   printResult(context, "The cluster is ready. In a folder with a Compose file, run davit deploy");
 }

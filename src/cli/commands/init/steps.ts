@@ -36,33 +36,52 @@ async function binaryFor({ cwd }: CliContext, architecture: Architecture): Promi
   return { path, sha256: await hashOfFile(path), compress: async () => (await compressBinary(path)).gz };
 }
 
-/** Uploads davit to the place of the agent, so that the join of this host need not upload it again. */
-export async function installCoordinator(
+async function withSteps(
   context: CliContext,
-  { target, shell, facts }: OpenHost,
+  { target }: OpenHost,
+  verbose: boolean,
+  run: (steps: ReturnType<typeof createStepRunner>) => Promise<unknown>,
+): Promise<void> {
+  const printer = new JoinProgressPrinter(context, verbose);
+  await run(
+    createStepRunner(
+      (progress) => (progress.state === "failed" ? printer.endHost(target) : printer.printStep(target, progress)),
+      context.nowMs,
+    ),
+  );
+  printer.endHost(target);
+}
+
+/** Uploads davit to the place of the agent, so that the join of this host need not upload it again. */
+export function uploadBinary(context: CliContext, host: OpenHost, verbose: boolean): Promise<void> {
+  const [{ nowMs }, { shell, facts }] = [context, host];
+  return withSteps(context, host, verbose, (steps) =>
+    steps.run("upload", "upload davit", async (reportProgress) => {
+      const binary = await binaryFor(context, architectureOfHost(facts));
+      return await ensureBinary(shell, facts.davitInstallation.binarySha256, binary, { reportProgress, nowMs });
+    }),
+  );
+}
+
+/** The host must have the binary. */
+export function installCoordinator(
+  context: CliContext,
+  host: OpenHost,
   options: UpFlags,
   verbose: boolean,
 ): Promise<void> {
-  const { nowMs } = context;
-  const printer = new JoinProgressPrinter(context, verbose);
-  const steps = createStepRunner(
-    (progress) => (progress.state === "failed" ? printer.endHost(target) : printer.printStep(target, progress)),
-    nowMs,
+  const { target, shell } = host;
+  return withSteps(context, host, verbose, (steps) =>
+    steps.run("coordinator", "install the coordinator", async () => {
+      const argv = [AGENT_BINARY, "install", ...flagsToArgs(options)];
+      const { exitCode, stderr } = await shell.exec(argv, { root: true, timeoutMs: INSTALL_TIMEOUT_MS });
+      if (exitCode === 0) return { value: undefined, message: "it is running and starts at boot" };
+      throw new DavitError("bootstrap_failed", `cannot install the coordinator on ${target}`, {
+        details: [{ message: stderr.trim() || `davit install ended with code ${exitCode}` }],
+        hint: "solve the problem on that host, then run the same command again",
+      });
+    }),
   );
-  await steps.run("upload", "upload davit", async (reportProgress) => {
-    const binary = await binaryFor(context, architectureOfHost(facts));
-    return await ensureBinary(shell, facts.davitInstallation.binarySha256, binary, { reportProgress, nowMs });
-  });
-  await steps.run("coordinator", "install the coordinator", async () => {
-    const argv = [AGENT_BINARY, "install", ...flagsToArgs(options)];
-    const { exitCode, stderr } = await shell.exec(argv, { root: true, timeoutMs: INSTALL_TIMEOUT_MS });
-    if (exitCode === 0) return { value: undefined, message: "it is running and starts at boot" };
-    throw new DavitError("bootstrap_failed", `cannot install the coordinator on ${target}`, {
-      details: [{ message: stderr.trim() || `davit install ended with code ${exitCode}` }],
-      hint: "solve the problem on that host, then run the same command again",
-    });
-  });
-  printer.endHost(target);
 }
 
 /** Corrects the nodes whose hosts have got another address or SSH port. */

@@ -20,6 +20,8 @@ import {
 import { hasAddress } from "../../operations/nodes/replace.ts";
 import { type Host, type KeyToSave, nodeOf, type Plan } from "./plan.ts";
 
+const REBUILT_CONTEXT = "rebuilt";
+
 export function saveHostKeys(keys: readonly KeyToSave[]): void {
   for (const { file, knownHostsLine } of keys) {
     try {
@@ -36,16 +38,24 @@ export function saveHostKeys(keys: readonly KeyToSave[]): void {
 }
 
 /** Returns the name for the cluster's context. Throws if that name means another cluster. */
-export function chooseContextName(env: Environment, plan: Plan, givenName: string | undefined): string {
+export function chooseContextName(
+  env: Environment,
+  plan: Plan,
+  givenName: string | undefined,
+  isRebuild = false,
+): string {
   const { contexts } = readContexts(env);
   const own = contexts.filter((context) => {
     const hosts = hostsOf(env, context, plan.hosts);
     // If a host was installed again, the old cluster may live on at the context's other address.
+    // A rebuilt cluster has the ID of its original, which may live on too.
     return plan.cluster === undefined
       ? !hosts.includes(undefined)
-      : context.clusterId === plan.cluster.clusterId || hosts.some((host) => host?.hasCoordinator === true);
+      : (!isRebuild && context.clusterId === plan.cluster.clusterId) ||
+          hosts.some((host) => host?.hasCoordinator === true);
   });
-  const name = givenName ?? own[0]?.name ?? DEFAULT_CONTEXT;
+  const isDefaultTaken = contexts.some(({ name }) => name === DEFAULT_CONTEXT) || hasLocalCoordinator(env);
+  const name = givenName ?? own[0]?.name ?? (isRebuild && isDefaultTaken ? REBUILT_CONTEXT : DEFAULT_CONTEXT);
   const saved = contexts.find((context) => context.name === name);
   if (saved === undefined ? name !== DEFAULT_CONTEXT || !hasLocalCoordinator(env) : own.includes(saved)) return name;
   throw new DavitError(

@@ -13,7 +13,7 @@ import {
   showWaitingVolumes,
 } from "../../operations/nodes/local-node.ts";
 import { createColorizer } from "../../render/color.ts";
-import { renderControllers, renderDataWithoutBackup, renderProblems } from "../../render/status.ts";
+import { renderBackups, renderControllers, renderProblems } from "../../render/status.ts";
 import { tableWidth } from "../../render/table.ts";
 
 const NO_NODES_HINT =
@@ -49,8 +49,8 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
     if (json) return printJson(this, view);
     const paint = createColorizer(this.hasColor.stdout);
     printResult(this, renderProblems(view, paint));
-    const unprotected = renderDataWithoutBackup(view);
-    if (unprotected !== "") printResult(this, `\n${unprotected}`);
+    const backups = renderBackups(view, this.nowMs());
+    if (backups !== "") printResult(this, `\n${backups}`);
     if (view.problems.length === 0 && view.stack === undefined && (await client("GET /v1/nodes")).length === 0)
       printInfo(this, `warning: this cluster has no nodes. ${NO_NODES_HINT}`);
     if (!verbose) return;

@@ -69,6 +69,8 @@ async function readAndConfirm(
   const result = checked ?? (await create(request));
   // The caller reports these failures. An earlier attempt may have what is missing now, so it stays.
   if (result.readFailure !== undefined || (request.refuseIfEmpty && result.bytes === 0)) return result;
+  // The index names the snapshot that counts, and the end of the run removes the others.
+  if (request.isIndexed === true) return { ...result, moment };
   const superseded = attempts.map(({ snapshot }) => snapshot);
   // If they stay, they are incomplete snapshots like any other.
   if (superseded.length > 0) await run("removeSnapshots", { snapshots: superseded }).catch(() => undefined);

@@ -7,22 +7,23 @@ import { PassThrough } from "node:stream";
 import type { Node } from "#core/model/records.ts";
 import type { BackupRepository } from "#core/model/volumes/backup-repository.ts";
 import type { BackupProgress, BackupStorage, FailedBackups, VolumeBackup } from "#core/model/volumes/volume-backup.ts";
-import type {
-  BackupFolderResponse,
-  RepositoryAccess,
-  RepositoryLocation,
-  ResticInput,
-  ResticOperation,
-  ResticResult,
+import {
+  type BackupFolderResponse,
+  locationIn,
+  type RepositoryAccess,
+  type RepositoryLocation,
+  type ResticInput,
+  type ResticOperation,
+  type ResticResult,
 } from "#core/protocol/backup-calls.ts";
 import type { MomentOutcome } from "#core/protocol/moment-calls.ts";
 import type { PeerRoute } from "#core/protocol/peer-route.ts";
 import type { VolumeRequest } from "#core/protocol/volume-operations.ts";
 import { AGENT_DIR, CONFIG_DIR, INSTALLED_DATA_DIR, STATE_DIR, USER_HOME } from "#ssh/base/paths.ts";
+import { installRestic, newestCommonFormat, requireRestic } from "#ssh/install/restic.ts";
 import { runToCompletion, type VolumeOperations } from "../../agent-client/volume-operations.ts";
 import type { CopyTransports } from "./copy-passes.ts";
 import type { MomentRepository } from "./moment-snapshot.ts";
-import { installRestic, newestCommonFormat, requireRestic } from "./restic-installation.ts";
 import type { HoldMoment } from "./shared-moments.ts";
 
 /** Folders that cannot hold backups, each with what deletes its files. */
@@ -43,6 +44,8 @@ export type BackupTarget = {
   readonly volumeId: string;
   /** The name of the volume that was backed up. The backups' folder in the repository has the same name. */
   readonly sourceVolumeName: string;
+  /** Set for the repository of the whole cluster, in which all data shares this folder. */
+  readonly folder?: string;
   readonly repository: BackupRepository;
   /** The node that holds the repository, if it is on a node. */
   readonly repositoryNode?: Node | undefined;
@@ -188,7 +191,7 @@ async function unsafeFolderReason(operations: VolumeOperations, target: BackupTa
   const { node, sourceVolumeName, repository, repositoryNode = node, sftpNode, hasOldAgent } = target;
   if (repository.kind === "s3" || (repository.kind === "sftp" && sftpNode === undefined)) return undefined;
   if (isInHomeFolder(repository)) return undefined;
-  const request = { path: `${repository.path}/${sourceVolumeName}`, volume: sourceVolumeName };
+  const request = { path: `${repository.path}/${target.folder ?? sourceVolumeName}`, volume: sourceVolumeName };
   if (hasOldAgent === true) return deletedFolderReason(request.path);
   const check = operations.call(sftpNode ?? repositoryNode, "checkBackupFolder", request);
   const response = sftpNode === undefined ? check : check.catch((): BackupFolderResponse => ({}));
@@ -227,11 +230,12 @@ export function repositoryAccessOf(target: BackupTarget): RepositoryAccess {
   return { volumeId, label, secrets, location: locationOf(target), ...(isUntrusted && { isUntrusted }) };
 }
 
-function locationOf({ node, sourceVolumeName, repository, repositoryNode = node }: BackupTarget): RepositoryLocation {
-  if (repository.kind === "s3") return { kind: "direct", url: `${repository.url}/${sourceVolumeName}` };
-  const path = `${repository.path}/${sourceVolumeName}`;
-  if (repository.kind !== "sftp")
-    return repositoryNode.id === node.id ? { kind: "direct", url: path } : { kind: "peer", path };
-  const { host, user = "root", port = 22 } = repository;
-  return { kind: "sftp", host, user, port, path };
+function locationOf({
+  node,
+  sourceVolumeName,
+  folder = sourceVolumeName,
+  repository,
+  repositoryNode = node,
+}: BackupTarget): RepositoryLocation {
+  return locationIn(repository, folder, repositoryNode.id === node.id);
 }

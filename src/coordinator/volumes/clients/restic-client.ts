@@ -190,7 +190,11 @@ async function openRepository(client: RepositoryClient, target: BackupTarget): P
  * Creates a `Repository` for the target. If an operation fails because the repository is locked, `run` removes the
  * locks left by killed restic processes and retries once.
  */
-function repositoryWithLockRetry(client: RepositoryClient, target: BackupTarget, notes: readonly string[]): Repository {
+export function repositoryWithLockRetry(
+  client: RepositoryClient,
+  target: BackupTarget,
+  notes: readonly string[],
+): Repository {
   const run: Repository["run"] = async (name, input) => {
     try {
       return await client.run(target, name, input);

@@ -12,6 +12,8 @@ export type HoldMoment = <Result>(
 
 export type MomentReader = {
   readonly volume: string;
+  /** If there is no moment for all, those with the same group still try to share one. */
+  readonly group?: string;
   readonly hold: HoldMoment;
   /** Makes a snapshot of the moment. Returns what has changed if the snapshot does not show that moment. */
   readonly read: (momentId: string) => Promise<string | undefined>;
@@ -46,7 +48,7 @@ export class SharedMoments {
   }
 }
 
-/** Settles each member. If the group cannot get a moment, each tries alone, so that one volume does not spoil the rest. */
+/** Settles each member. If the group cannot get a moment, its parts try apart, so that one volume does not spoil the rest. */
 async function serve(
   members: readonly Member[],
   earlierPausesMs: readonly number[],
@@ -56,14 +58,18 @@ async function serve(
   const [outcome] = await Promise.allSettled([readUntilUnchanged(active, pausesMs)]);
   const volumes = [...active].map(({ volume }) => volume);
   const hasFailed = outcome.status === "rejected" || outcome.value !== undefined;
-  for (const member of active) {
-    if (hasFailed && members.length > 1)
+  if (hasFailed && members.length > 1) {
+    const groups = [...Map.groupBy(active, ({ group, volume }) => group ?? volume).values()];
+    for (const part of groups.length > 1 ? groups : [...active].map((member) => [member]))
       await serve(
-        [member],
+        part,
         pausesMs,
-        volumes.filter((volume) => volume !== member.volume),
+        volumes.filter((volume) => !part.some((member) => member.volume === volume)),
       );
-    else if (outcome.status === "rejected") member.reject(outcome.reason);
+    return;
+  }
+  for (const member of active) {
+    if (outcome.status === "rejected") member.reject(outcome.reason);
     else member.resolve({ liveReason: outcome.value?.reason, pausesMs, volumes, apartFrom });
   }
 }

@@ -6,6 +6,7 @@ import { withNamedRepository } from "../../backups/login.ts";
 import { putBackupRecord } from "../../backups/ownership.ts";
 import { withoutExpiredFailure, backupRecordOf, repositoryOf } from "../../backups/volume-backups.ts";
 import type { IdSource, NodeId } from "../../base/ids.ts";
+import { isRehearsal, rebuildOf, REHEARSAL_REASON } from "../../facts/cluster/rebuild.ts";
 import { volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
 import { dataNodesOf, isDataMissing, nodesWith } from "../../facts/volumes/copies.ts";
 import { hasOnlyStaleOrReplicaData } from "../../facts/volumes/volume-replicas.ts";
@@ -41,8 +42,9 @@ export type DueBackupsInput = {
  * those runs cannot start until the volume's active run has finished. A volume with `perReplica` is skipped. It has no
  * data, and is only the template for the volumes of a service's replicas.
  */
-export function nextDueMs({ volume, volumeBackup }: State, nowMs: number): number {
+export function nextDueMs({ volume, volumeBackup, cluster }: State, nowMs: number): number {
   let nextMs = Infinity;
+  if (isRehearsal({ cluster })) return nextMs;
   for (const { id, backup, perReplica } of volume.values()) {
     if (backup?.schedule === undefined || perReplica === true) continue;
     const due = volumeBackup.get(id)?.nextRuns;
@@ -61,7 +63,7 @@ export function startDueBackups(input: DueBackupsInput): Update {
       if (!state.volume.has(id)) changeSet.addChange({ op: "delete", kind: "volumeBackup", id });
     for (const volume of state.volume.values()) {
       // Skip the template of per-replica volumes: the individual volumes hold the data.
-      if (volume.perReplica === true) continue;
+      if (volume.perReplica === true || isHeldByRebuild(state, volume)) continue;
       const before = backupRecordOf(state, volume.id);
       const next = markIfOverdue(
         input,
@@ -81,6 +83,13 @@ export function startDueBackups(input: DueBackupsInput): Update {
     }
     return changeSet.finish(undefined);
   };
+}
+
+function isHeldByRebuild(state: State, { name }: Volume): boolean {
+  return (
+    isRehearsal(state) ||
+    rebuildOf(state)?.items.some((item) => item.source === name && item.state === "pending") === true
+  );
 }
 
 /**
@@ -115,7 +124,7 @@ function advanceSchedules(
  * Returns a schedule's next run. The stored next run is returned unchanged while its time is still in
  * the future. If the schedule has changed, the next run is computed from the current time.
  */
-function nextDue(
+export function nextDue(
   schedule: JobSchedule | undefined,
   storedNextRun: NextScheduledRun | undefined,
   nowMs: number,
@@ -159,6 +168,7 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   const { state } = world;
   const volume = state.volume.get(record.id);
   if (volume === undefined) return fail("the volume was removed");
+  if (run.kind === "backup" && isRehearsal(state)) return fail(REHEARSAL_REASON);
   const uncopyable = uncopyableReason(volume);
   if (uncopyable !== undefined) return fail(`davit cannot copy the data: ${uncopyable}`);
   const pin = state.volumePin.get(record.id);

@@ -1,6 +1,7 @@
 // Defines the commands that request a volume backup, verification or restore. A run is a stored record, so it survives
 // a coordinator restart. `VolumeBackupController` executes runs. Pure.
 
+import { clusterBackupOf } from "../../backups/cluster/entries.ts";
 import { checkLoginFits, loginOf, secretNamesOf } from "../../backups/login.ts";
 import { putBackupRecord } from "../../backups/ownership.ts";
 import { restoredBackupOf } from "../../backups/protection.ts";
@@ -75,7 +76,10 @@ export function backUpVolume(input: BackUpInput): Command<Volume> {
     const place = repository ?? repositoryOf(volume, before);
     if (place === undefined)
       throw new DavitError("conflict", `${prefix}: it has no backup repository`, {
-        hint: `name a repository: davit volume backup ${volume.name} --to NODE:/PATH`,
+        hint:
+          clusterBackupOf(state) === undefined
+            ? `name a repository: davit volume backup ${volume.name} --to NODE:/PATH`
+            : "to back it up with the whole cluster, run davit backup",
       });
     return requestRun(
       withRepository(volume, before, { ...input, repository: place }),

@@ -8,6 +8,7 @@ import { closestMatch } from "../../base/closest-match.ts";
 import { assertNever } from "../../base/invariant.ts";
 import { isNetwork, overlaps } from "../../base/ip-address.ts";
 import { ownValue } from "../../base/own-value.ts";
+import { FORMER_NAMES_LABEL } from "../../model/cluster/rebuild.ts";
 import type { Node, NodeStatus } from "../../model/records.ts";
 import { type Constraint, CONSTRAINT_OPERATORS, type ConstraintOperator } from "../../model/services/service-spec.ts";
 import { MAIN_SITE, siteOf } from "./sites.ts";
@@ -28,7 +29,13 @@ const PREDICATE_CACHE = new WeakMap<Constraint, Predicate>();
 export function meetsConstraint(constraint: Constraint, node: Node, status: NodeStatus | undefined): boolean {
   const predicate = predicateOf(constraint);
   if (node.defaultManager !== undefined && constraint.attribute === "node.role" && predicate("manager")) return true;
+  if (constraint.attribute === "node.hostname" && formerNamesOf(node).some(predicate)) return true;
   return predicate(attributeOf(node, status, constraint.attribute));
+}
+
+/** Returns the names of the nodes whose place this one has taken in a rebuild. */
+export function formerNamesOf({ labels }: Pick<Node, "labels">): readonly string[] {
+  return labels[FORMER_NAMES_LABEL]?.split(",") ?? [];
 }
 
 /** Whether only a manager meets the constraint. */

@@ -20,6 +20,11 @@ export type StateBackupHeader = StateBackupVersion & {
   readonly davitVersion: string;
 };
 
+export function stateBackupHeaderOf(manifest: Omit<StateBackupHeader, "format">): StateBackupHeader {
+  const { clusterId, createdAt, davitVersion, epoch, revision } = manifest;
+  return { format: 1, clusterId, createdAt, davitVersion, epoch, revision };
+}
+
 /** Returns the file name of a state backup. The names sort from oldest to newest. */
 export function stateBackupName({ epoch, revision }: StateBackupVersion): string {
   return `state-${String(epoch).padStart(9, "0")}-${String(revision).padStart(12, "0")}.davit`;

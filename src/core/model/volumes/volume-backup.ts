@@ -21,6 +21,8 @@ export type BackupSource = Pick<BackupSpec, "repository" | "secretEnv" | "sshKey
   /** The name of the volume that the backups were made of. */
   readonly volume: string;
   readonly password: string;
+  /** Set for the backups of the whole cluster, whose setting has the login and the password. */
+  readonly isOfCluster?: true;
 };
 
 /**

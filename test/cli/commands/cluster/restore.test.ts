@@ -9,6 +9,7 @@ import { createRestorer } from "#coordinator/restore/restorer.ts";
 import { asId } from "#core/base/ids.ts";
 import { openStore, replaceStoreData } from "#store/open.ts";
 import { packBackup } from "#store/pack-backup.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
 import { createHasher } from "#system/hasher.ts";
 import { createSystemRandom } from "#system/random.ts";
 import { serve } from "#test/api/serving.ts";
@@ -19,6 +20,7 @@ const clock = new FakeClock();
 const restorer = createRestorer({
   clock,
   random: createSystemRandom(),
+  nextRunTime: createNextRunCalculator(),
   hasher: createHasher(),
   files: { open: (dataDir) => openStore({ dataDir, clock }), replace: replaceStoreData },
   openNodeConnections: () => ({

@@ -59,6 +59,7 @@ function folderVolumes(
   });
   return {
     list: async () => [],
+    containersWriting: async () => [],
     inspect: async (name) => (existsSync(volumeOf(name).path) ? volumeOf(name) : undefined),
     create: async (name) => {
       mkdirSync(volumeOf(name).path, { recursive: true });

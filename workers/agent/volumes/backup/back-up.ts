@@ -24,7 +24,7 @@ import {
   parseBackupSummary,
 } from "#core/protocol/restic-output.ts";
 import { flushArgv, timeBeforeFlush } from "../base/flush.ts";
-import { dataPathOf } from "../base/volume-access.ts";
+import { sourcePathOf } from "../base/volume-access.ts";
 import { fullPath, ignoreMissingFile, walk } from "../base/walk.ts";
 import { describeChange, forEachFile } from "../moment/file-states.ts";
 import { type HeldView, heldViewOf } from "../moment/held-moments.ts";
@@ -48,21 +48,26 @@ type SnapshotOptions = {
   readonly mountNamespace?: string | undefined;
 };
 
-export async function backUp(
-  restic: Restic,
-  { volume, hooks, repository, refuseIfEmpty, previousAtMs = 0, readsAllFiles = false, momentId }: SnapshotRequest,
-): Promise<SnapshotResult> {
+export async function backUp(restic: Restic, request: SnapshotRequest): Promise<SnapshotResult> {
+  const { volume, hooks, repository, refuseIfEmpty, previousAtMs = 0, readsAllFiles = false } = request;
+  const { momentId, isIndexed = false } = request;
   const { host, access, signal } = restic;
-  const path = await dataPathOf(host, volume);
+  const path = await sourcePathOf(host, volume);
   await checkNotLink(volume, path);
   await setAsideOutdatedSqliteCopies(path);
-  const outsidePaths = await findPathsOutsideVolume(host.volumes, volume);
+  // A backup of the whole cluster has the volumes of images too.
+  const outsidePaths = isIndexed ? [] : await findPathsOutsideVolume(host.volumes, volume);
   let flushedAtMs = Infinity;
   const flushAndCreateSnapshot = async (isBeforeSkipped = false): ReturnType<typeof createSnapshot> => {
     if (refuseIfEmpty && (await isVolumeEmpty(path))) throw new DavitError("conflict", emptyVolumeErrorMessage(volume));
     if (momentId !== undefined) {
       flushedAtMs = heldViewOf(momentId, volume).flushedAtMs;
-      return await createSnapshotOfMoment(restic, path, readsAllFiles, () => heldViewOf(momentId, volume));
+      return await createSnapshotOfMoment(
+        restic,
+        path,
+        { readsAllFiles, marks: isIndexed ? [] : [`--tag=${INCOMPLETE_TAG}`] },
+        () => heldViewOf(momentId, volume),
+      );
     }
     flushedAtMs = await timeBeforeFlush(host.clock);
     // The flush may report errors of other files on the same disk, which must not prevent this backup.
@@ -85,6 +90,7 @@ export async function backUp(
   );
   const fileCounts = await reviewFiles(path, { previousAtMs, flushedAtMs });
   await cacheSnapshotSize(restic, result.snapshot, result.bytes);
+  if (isIndexed) return { ...result, ...hookMessages };
   const isComplete = (result.readFailure ?? result.change ?? hookMessages.beforeFailure) === undefined;
   const earlierSnapshots = isComplete ? await recordSnapshotId(path, result.snapshot) : undefined;
   if (isComplete && momentId === undefined && repository !== undefined && !(refuseIfEmpty && result.bytes === 0))
@@ -150,12 +156,12 @@ async function isVolumeEmpty(path: string): Promise<boolean> {
 async function createSnapshotOfMoment(
   restic: Restic,
   path: string,
-  readsAllFiles: boolean,
+  options: SnapshotOptions,
   requireView: () => HeldView,
 ): Promise<CreatedSnapshot> {
   const { atMs, mountNamespace } = requireView();
-  const marks = [`--tag=${INCOMPLETE_TAG}`, `--exclude=${CONSISTENCY_PATTERN_PREFIX}moment/${atMs}`];
-  const created = await createSnapshot(restic, path, { readsAllFiles, marks, mountNamespace });
+  const marks = [...options.marks, `--exclude=${CONSISTENCY_PATTERN_PREFIX}moment/${atMs}`];
+  const created = await createSnapshot(restic, path, { ...options, marks, mountNamespace });
   const change = await requireView()
     .findChange(restic.signal)
     .then((state) => state && describeChange(state), reasonOf);
@@ -180,7 +186,7 @@ async function createSnapshot(
     ...marks,
   ];
   // The path is relative, so that the snapshot has the same layout wherever Docker keeps its volumes.
-  const result = await restic.run(["backup", ...options, basename(path)], {
+  const result = await restic.run(["backup", ...options, "--", basename(path)], {
     cwd: dirname(path),
     untrustedFolders: [path],
     mountNamespace,

@@ -2,9 +2,9 @@
 
 import { indicatesRepositoryDamage } from "#core/backups/volume-backups.ts";
 import type { VolumeOperationDeps } from "../base/operation.ts";
-import { runProgram } from "../base/program.ts";
+import { type ProgramOptions, runProgram } from "../base/program.ts";
 
-export type RunOptions = {
+export type RunOptions = Pick<ProgramOptions, "input" | "output"> & {
   readonly env?: Readonly<Record<string, string>>;
   readonly cwd?: string;
   /** Folders in which the program cannot follow symbolic links. */
@@ -12,7 +12,7 @@ export type RunOptions = {
   readonly mountNamespace?: string | undefined;
   /** Aborting it kills the program, and the call rejects. */
   readonly signal?: AbortSignal;
-  /** The maximum number of characters to keep from the end of the standard output. With 0, it is not read. */
+  /** The maximum number of characters to keep from the end of the standard output. With 0, `output` gets it. */
   readonly maxOutputChars?: number;
   readonly onErrorLine?: (line: string) => void;
   /** Gets each piece of the standard output as it arrives. */

@@ -11,10 +11,12 @@ import { servePeer, withPeerCommand } from "../base/peer-pipe.ts";
 import { isAtReserve as isDiskAtReserve } from "../base/space.ts";
 import { stopAtReserve } from "../base/stop-at-reserve.ts";
 import { backUp } from "./back-up.ts";
-import { runCaptured } from "./backup-host.ts";
+import { type BackupOperationDeps, runCaptured } from "./backup-host.ts";
 import { checkBackupFolder } from "./check-folder.ts";
+import { checkRepository, listRepository, loadStream, storeStream } from "./cluster-repository.ts";
 import { confirmSnapshot, recordConfirmedSnapshot } from "./confirm.ts";
 import { withHooks } from "./hooks.ts";
+import { inspectData, restoreInPlace } from "./in-place.ts";
 import { createRepositoryFiles, storeRepository } from "./remote-init.ts";
 import { type Restic, withRestic } from "./restic.ts";
 import { restoreSnapshot, verifySnapshot } from "./restore.ts";
@@ -41,7 +43,9 @@ export function createBackupOperations(
   readonly [Name in keyof BackupOperations]: VolumeOperation<Name>;
 } {
   const resticOperation =
-    <Input, Result>(action: (restic: Restic, input: Input) => Promise<Result>): Operation<Input, Result> =>
+    <Input, Result>(
+      action: (restic: Restic<OperationContext & BackupOperationDeps>, input: Input) => Promise<Result>,
+    ): Operation<Input, Result> =>
     (context, { access, peer, input }) => {
       const start = (peerCommand?: string): Promise<Result> =>
         withRestic({ ...context, run }, { access, signal: context.signal, peerCommand }, (restic) =>
@@ -78,6 +82,12 @@ export function createBackupOperations(
       withStagingLock(resticOperation((restic, input) => restoreSnapshot(restic, input).then(noResult))),
     ),
     verifySnapshot: withBackupLock(resticOperation(verifySnapshot)),
+    inspectData,
+    listRepository: resticOperation(listRepository),
+    storeStream: resticOperation((restic, { tags }) => storeStream(restic, tags, restic.host.input)),
+    loadStream: resticOperation((restic, { snapshot }) => loadStream(restic, snapshot, restic.host.output)),
+    restoreInPlace: withBackupLock(resticOperation(restoreInPlace)),
+    checkRepository: resticOperation(checkRepository),
     checkBackupFolder: ({ volumes }, request) => checkBackupFolder(volumes, request),
     // Ignore the SFTP server's exit code: restic reports any failure.
     serveSftp: (context, { listener, backupFolder: folder }) =>

@@ -11,15 +11,18 @@ import { describeResticFailure, isResticAtLeast } from "#core/protocol/restic-ou
 import type { BackupOperationDeps, RunOptions, RunResult } from "./backup-host.ts";
 import withPasswordScript from "./with-password.sh" with { type: "text" };
 
-export type Restic = {
-  readonly host: BackupOperationDeps;
+/** A host that is not a node yet has only this. */
+export type ResticHost = Pick<BackupOperationDeps, "stateDir" | "runtimeDir" | "run">;
+
+export type Restic<Host extends ResticHost = BackupOperationDeps> = {
+  readonly host: Host;
   readonly access: RepositoryAccess;
   /** The volume's working directory, which is kept between runs. */
   readonly workDir: string;
   /** A folder in memory, which is deleted after the operation. */
   readonly secretsDir: string;
   readonly signal: AbortSignal;
-  readonly run: (args: readonly string[], options?: Omit<RunOptions, "signal">) => Promise<RunResult>;
+  readonly run: (args: readonly string[], options?: RunOptions) => Promise<RunResult>;
   /**
    * Like `run`, but returns only the standard output. Rejects with restic's error message if the exit code is not 0.
    */
@@ -38,10 +41,10 @@ export type ResticSession = {
 };
 
 /** Calls `action`, and then deletes the files with secrets. */
-export async function withRestic<Result>(
-  host: BackupOperationDeps,
+export async function withRestic<Result, Host extends ResticHost>(
+  host: Host,
   session: ResticSession,
-  action: (restic: Restic) => Promise<Result>,
+  action: (restic: Restic<Host>) => Promise<Result>,
 ): Promise<Result> {
   const { access, signal } = session;
   const workDir = join(host.stateDir, "backups", access.volumeId);
@@ -57,7 +60,7 @@ export async function withRestic<Result>(
       ...repositoryArgs(host, session, secretsDir),
     ];
     const run: Restic["run"] = (args, options) =>
-      host.run([...argv, ...args], { ...options, env: { ...env, ...options?.env }, signal });
+      host.run([...argv, ...args], { signal, ...options, env: { ...env, ...options?.env } });
     const runOrThrow: Restic["runOrThrow"] = async (args) => {
       const result = await run(args);
       if (result.exitCode !== 0) throw resticError(result);
@@ -104,7 +107,7 @@ export function resticError({ exitCode, stderrTail }: RunResult): DavitError {
 }
 
 /** Creates a temporary folder for secrets, and deletes such folders of earlier agent processes. */
-async function createSecretsDir({ runtimeDir }: BackupOperationDeps): Promise<string> {
+async function createSecretsDir({ runtimeDir }: ResticHost): Promise<string> {
   const parent = join(runtimeDir, "backup-secrets");
   const prefix = `${process.pid}-`;
   await mkdir(parent, { recursive: true, mode: 0o700 });
@@ -131,7 +134,7 @@ async function provideSecrets(
   return { wrapperArgv, env };
 }
 
-function repositoryArgs(host: BackupOperationDeps, session: ResticSession, secretsDir: string): readonly string[] {
+function repositoryArgs(host: ResticHost, session: ResticSession, secretsDir: string): readonly string[] {
   const { location, secrets } = session.access;
   if (location.kind === "direct") return ["--repo", location.url];
   const keyFile = SSH_KEY_VARIABLE in secrets ? join(secretsDir, "key") : undefined;
@@ -141,7 +144,7 @@ function repositoryArgs(host: BackupOperationDeps, session: ResticSession, secre
 
 /** The server's host key is trusted on first use and must match from then on. Without a key, ssh uses root's. */
 function sshArgv(
-  { stateDir }: BackupOperationDeps,
+  { stateDir }: ResticHost,
   { host, user, port }: Extract<RepositoryAccess["location"], { kind: "sftp" }>,
   keyFile: string | undefined,
 ): readonly string[] {

@@ -85,16 +85,21 @@ async function verifyIn(
   }
 }
 
+export async function sparseFlagsOf(restic: Restic): Promise<readonly string[]> {
+  return (await restic.isMinorVersionAtLeast(FIRST_MINOR_VERSION_WITH_SPARSE)) ? ["--sparse"] : [];
+}
+
 type Purpose = "restore" | "verify";
 
 async function restoreInto(restic: Restic, request: RestoreRequest, path: string, purpose: Purpose): Promise<void> {
   const { id } = request.snapshot;
-  const supportsSparseFiles = await restic.isMinorVersionAtLeast(FIRST_MINOR_VERSION_WITH_SPARSE);
+  const sparseFlags = await sparseFlagsOf(restic);
+  const supportsSparseFiles = sparseFlags.length > 0;
   await ensureDiskSpace(restic, request, path, { purpose, supportsSparseFiles });
   const flags = purpose === "verify" ? ["--verify"] : [];
   const parent = dirname(path);
   const expectedNames = await readdir(parent);
-  const args = ["restore", id, ...flags, ...(supportsSparseFiles ? ["--sparse"] : []), "--target", parent];
+  const args = ["restore", id, ...flags, ...sparseFlags, "--target", parent];
   const result = await restic.run(args, { untrustedFolders: [parent, path] });
   const hasOtherNames = (await readdir(parent)).some((name) => !expectedNames.includes(name));
   if (hasOtherNames || DATA_IS_NO_FOLDER.test(result.stderrTail))

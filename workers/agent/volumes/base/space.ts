@@ -37,15 +37,20 @@ function reserveBytesOf(diskBytes: number): number {
 
 /** Returns the space that a folder occupies. Holes in sparse files do not count, and hard links count once. */
 export async function usedSpace(path: string, signal?: AbortSignal): Promise<DiskSpace> {
-  const du = async (unit: string): Promise<number> => {
-    let text = "";
-    const result = await runProgram(["du", "--summarize", unit, "--", path], {
-      signal,
-      output: (bytes) => void (text += Buffer.from(bytes).toString()),
-    });
-    // The exit code is ignored: `du` fails if a file is deleted while it runs, but it still prints the total.
-    if (!/^\d+\t/.test(text)) throw programError(`cannot measure ${path}`, result);
-    return Number.parseInt(text, 10);
-  };
-  return { bytes: await du("--block-size=1"), inodes: await du("--inodes") };
+  return { bytes: await usedBytes(path, signal), inodes: await du("--inodes", path, signal) };
+}
+
+export function usedBytes(path: string, signal?: AbortSignal): Promise<number> {
+  return du("--block-size=1", path, signal);
+}
+
+async function du(unit: string, path: string, signal: AbortSignal | undefined): Promise<number> {
+  let text = "";
+  const result = await runProgram(["du", "--summarize", unit, "--", path], {
+    signal,
+    output: (bytes) => void (text += Buffer.from(bytes).toString()),
+  });
+  // The exit code is ignored: `du` fails if a file is deleted while it runs, but it still prints the total.
+  if (!/^\d+\t/.test(text)) throw programError(`cannot measure ${path}`, result);
+  return Number.parseInt(text, 10);
 }

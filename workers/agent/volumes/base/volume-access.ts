@@ -1,7 +1,10 @@
 // Looks up a volume's data folder and its running containers, and checks the free space for a copy.
 
+import { realpath } from "node:fs/promises";
 import { DavitError } from "#core/base/errors.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
+import { isSystemPath } from "#core/facts/volumes/local-data.ts";
+import { isHostPath } from "#core/protocol/cluster-backup-calls.ts";
 import type { DiskSpace } from "#core/protocol/volume-transfer-calls.ts";
 import { isInDockerFolder } from "#ports/engine-volumes.ts";
 import type { VolumeOperationDeps } from "./operation.ts";
@@ -24,7 +27,14 @@ export async function dataPathOf({ volumes }: VolumeOperationDeps, name: string)
   );
 }
 
-/** Returns the paths whose files a copy or a backup of the volume would lack. */
+/** Like `dataPathOf`, but `source` may be a path on the host. Docker follows a link there, so its target is meant. */
+export async function sourcePathOf(host: VolumeOperationDeps, source: string): Promise<string> {
+  if (!isHostPath(source)) return await dataPathOf(host, source);
+  const path = await realpath(source);
+  if (!isSystemPath(path)) return path;
+  throw new DavitError("conflict", `${source} is a link to ${path}, which belongs to the host's system`);
+}
+
 export function noSpaceError(reason: string, hint = FREE_SPACE_HINT): DavitError {
   return new DavitError("conflict", `not enough disk space: ${reason}`, { kind: "no_space", hint });
 }

@@ -2,12 +2,14 @@
 // nothing is done. Otherwise the containers that write are paused while the changing files are copied on the same disk.
 
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { isHostPath } from "#core/protocol/cluster-backup-calls.ts";
 import {
   type EarlierAttempts,
   MAX_PAUSE_MS,
   type MomentFailure,
   type MomentOutcome,
   type MomentRequest,
+  type MomentStep,
 } from "#core/protocol/moment-calls.ts";
 import type { Clock } from "#ports/clock.ts";
 import { flushArgv, timeBeforeFlush } from "../base/flush.ts";
@@ -15,7 +17,7 @@ import type { OperationContext } from "../base/operation.ts";
 import { observePrograms, runProgramOrThrow } from "../base/program.ts";
 import { isAtReserve } from "../base/space.ts";
 import { stopAtReserve } from "../base/stop-at-reserve.ts";
-import { dataPathOf } from "../base/volume-access.ts";
+import { sourcePathOf } from "../base/volume-access.ts";
 import { afterAll } from "./copy-files.ts";
 import {
   type CopiedVolume,
@@ -46,7 +48,14 @@ export type Capture = ({ readonly kind: "held"; readonly moment: Moment } | Mome
   Pick<MomentOutcome, "startedAtMs" | "hasCopies" | "pauseMs">;
 
 /** `cleanup` gets all that must be removed afterwards, and `effort` what has been done, also if the attempt fails. */
-type Attempt = OperationContext & { readonly cleanup: AsyncDisposableStack; readonly effort: Effort };
+type Attempt = OperationContext & {
+  readonly cleanup: AsyncDisposableStack;
+  readonly effort: Effort;
+  readonly awaitOthers: AwaitOthers | undefined;
+};
+
+/** Resolves when the other nodes that share the moment have reached this step too. */
+export type AwaitOthers = (step: MomentStep["kind"]) => Promise<void>;
 
 const PAUSE_TOO_LONG = `copying the files that change needs a pause of more than ${MAX_PAUSE_MS / 1_000} s`;
 
@@ -56,14 +65,18 @@ class InterruptionError extends Error {}
 /** Calls `use`, also if there is no moment or `deadline` aborts its capture, and removes the copies. */
 export async function withMoment<Result>(
   context: OperationContext,
-  { deadline = context.signal, ...request }: MomentRequest & { readonly deadline?: AbortSignal },
+  {
+    deadline = context.signal,
+    awaitOthers,
+    ...request
+  }: MomentRequest & { readonly deadline?: AbortSignal; readonly awaitOthers?: AwaitOthers | undefined },
   use: (capture: Capture) => Promise<Result>,
 ): Promise<Result> {
   await using cleanup = new AsyncDisposableStack();
   const startedAtMs = context.clock.nowMs();
   const effort: Effort = {};
   const signal = AbortSignal.any([context.signal, deadline]);
-  const outcome = await capture({ ...context, signal, cleanup, effort }, request).then(
+  const outcome = await capture({ ...context, signal, cleanup, effort, awaitOthers }, request).then(
     (moment) => ({ kind: "held", moment }) as const,
     async (error: unknown): Promise<MomentFailure> => {
       context.signal.throwIfAborted();
@@ -85,7 +98,7 @@ async function capture(attempt: Attempt, { volumes: names, earlier }: MomentRequ
     return { atMs: flushedAtMs, flushedAtMs, views: new Map(volumes.map((one) => [one.name, viewInPlace(one)])) };
   attempt.effort.hasCopies = true;
   const limit = {
-    folder: volumes[0]?.dataPath,
+    folder: volumes[0]?.copyDisk,
     isAtReserve,
     message: "the disk has no space for copies of the files that change",
   };
@@ -98,10 +111,10 @@ async function capture(attempt: Attempt, { volumes: names, earlier }: MomentRequ
 }
 
 async function listVolume(attempt: Attempt, name: string): Promise<ListedVolume> {
-  const dataPath = await dataPathOf(attempt, name);
+  const dataPath = await sourcePathOf(attempt, name);
   const { path: workDir } = attempt.cleanup.use(await createWorkFolder(attempt, name));
   const firstListing = await listStates(dataPath, `${workDir}/first`, { signal: attempt.signal });
-  return { name, dataPath, workDir, firstListing };
+  return { name, dataPath, workDir, copyDisk: isHostPath(name) ? attempt.stateDir : dataPath, firstListing };
 }
 
 async function copyAtOneMoment(
@@ -118,12 +131,17 @@ async function copyAtOneMoment(
     await copyInTime(attempt, prepared, "trial");
     for (const { workDir } of volumes) await removeFolder(`${workDir}/trial`);
     const names = volumes.map(({ name }) => name);
+    await attempt.awaitOthers?.("ready").catch(interrupt);
     const paused = await pause(attempt, () => writersOf(attempt, names), MAX_PAUSE_MS).catch(interrupt);
     const atMs = clock.nowMs();
-    const [copying] = await Promise.allSettled([copyInTime(attempt, prepared, "paused")]);
+    const [copying, others] = await Promise.allSettled([
+      copyInTime(attempt, prepared, "paused"),
+      attempt.awaitOthers?.("paused"),
+    ]);
     const { wasUnbroken, durationMs } = await paused.end();
     effort.pauseMs = durationMs;
     if (copying.status === "rejected") throw copying.reason;
+    if (others.status === "rejected") interrupt(others.reason);
     const { copied, change } = copying.value;
     // The pause's limit includes the time to begin it, so it runs out before that of the copying.
     if (!wasUnbroken && (durationMs ?? 0) >= MAX_PAUSE_MS) throw new DavitError("timeout", PAUSE_TOO_LONG);

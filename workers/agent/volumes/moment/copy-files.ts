@@ -18,7 +18,7 @@ const EXIT_PROGRAM_FAILED = 123;
 /** `location` is the path of the copy. The names of a file with hard links share one. */
 export type FileCopy = { readonly state: FileState; readonly location: Buffer };
 
-export type CopySource = { readonly dataPath: string; readonly hasReflinks: boolean };
+export type CopySource = { readonly dataPath: string; readonly copyDisk: string; readonly hasReflinks: boolean };
 
 export async function supportsReflinks(folder: string): Promise<boolean> {
   await writeFile(`${folder}/probe`, "\n");
@@ -42,14 +42,14 @@ export function diskBytesOf(files: readonly MeasuredFile[]): number {
 
 /** A copy is right only if a later listing shows that its file has not changed. Rejects if the disk lacks the space. */
 export async function copyFiles(
-  { dataPath, hasReflinks }: CopySource,
+  { dataPath, copyDisk, hasReflinks }: CopySource,
   files: readonly MeasuredFile[],
   target: string,
   signal: AbortSignal,
 ): Promise<readonly FileCopy[]> {
   const names = Map.groupBy(files, ({ identity }) => identity);
   const distinct = [...names.values()].flatMap((same) => same.slice(0, 1));
-  await checkSpace(dataPath, { bytes: hasReflinks ? 0 : diskBytesOf(distinct), inodes: distinct.length });
+  await checkSpace(copyDisk, { bytes: hasReflinks ? 0 : diskBytesOf(distinct), inodes: distinct.length });
   const copies = shareBySize(distinct).map(async (share, index) => {
     const folder = `${target}/${index}`;
     await runCopy(dataPath, share, folder, signal);

@@ -28,6 +28,8 @@ export type ListedVolume = {
   readonly name: string;
   readonly dataPath: string;
   readonly workDir: string;
+  /** A folder on the disk that must have the space for copies. */
+  readonly copyDisk: string;
   readonly firstListing: string;
 };
 
@@ -72,17 +74,17 @@ export async function copyAhead(
   { sinceMs, pauses }: EarlierAttempts,
   signal: AbortSignal,
 ): Promise<PreparedVolume> {
-  const { dataPath, workDir } = volume;
+  const { dataPath, workDir, copyDisk } = volume;
   const allowance = allowanceAfter(pauses);
   const changing = await findChangedFiles(volume, listing, signal);
   const changingPaths = new Set(changing.map(({ path }) => path));
   const isResting = ({ kind, path }: FileState): boolean => kind === "file" && !changingPaths.has(path);
   const resting = await measureFiles(dataPath, await findNewest(listing, isResting, allowance.files));
-  const space = await availableSpace(dataPath);
+  const space = await availableSpace(copyDisk);
   // A file that changes after its early copy needs a second one, and the services need some space too.
   const maxBytes = (space.bytes - diskBytesOf(changing)) / 3;
   const chosen = chooseFiles(resting, { sinceMs, allowance, maxBytes, isLogSegment: logSegmentTest(changing) });
-  const source = { dataPath, hasReflinks: await supportsReflinks(workDir) };
+  const source = { dataPath, copyDisk, hasReflinks: copyDisk === dataPath && (await supportsReflinks(workDir)) };
   const copies = await copyFiles(source, chosen, `${workDir}/early`, signal);
   return {
     ...volume,

@@ -3,10 +3,10 @@
 
 import { randomUUID } from "node:crypto";
 import { DavitError } from "#core/base/errors.ts";
-import type { MomentOutcome } from "#core/protocol/moment-calls.ts";
+import type { MomentOutcome, MomentStep } from "#core/protocol/moment-calls.ts";
 import type { VolumeOperation } from "../base/operation.ts";
-import { dataPathOf } from "../base/volume-access.ts";
-import { type Moment, withMoment } from "./capture.ts";
+import { sourcePathOf } from "../base/volume-access.ts";
+import { type AwaitOthers, type Moment, withMoment } from "./capture.ts";
 import { setAsideOutdatedSqliteCopies } from "./sqlite-copies.ts";
 import type { VolumeView } from "./view.ts";
 
@@ -15,20 +15,31 @@ export type HeldView = VolumeView & Omit<Moment, "views">;
 const heldMoments = new Map<string, Moment>();
 
 export const holdMoment: VolumeOperation<"holdMoment"> = async (context, request) => {
-  for (const volume of request.volumes) await setAsideOutdatedSqliteCopies(await dataPathOf(context, volume));
-  const report = (outcome: MomentOutcome): Promise<void> => context.output(Buffer.from(JSON.stringify(outcome)));
-  await withMoment(context, request, async (capture) => {
-    if (capture.kind !== "held") return await report(capture);
-    const { moment, ...outcome } = capture;
-    const id = randomUUID();
-    heldMoments.set(id, moment);
-    try {
-      await report({ ...outcome, id });
-      await Array.fromAsync(context.input);
-    } finally {
-      heldMoments.delete(id);
-    }
-  });
+  for (const volume of request.volumes) await setAsideOutdatedSqliteCopies(await sourcePathOf(context, volume));
+  const report = (outcome: MomentOutcome | MomentStep): Promise<void> =>
+    context.output(Buffer.from(JSON.stringify(outcome)));
+  const input = context.input[Symbol.asyncIterator]();
+  const awaitOthers: AwaitOthers = async (kind) => {
+    await report({ kind });
+    if ((await input.next()).done === true) throw new DavitError("unavailable", "another node could not pause");
+  };
+  const { sharedId } = request;
+  await withMoment(
+    context,
+    { ...request, awaitOthers: sharedId === undefined ? undefined : awaitOthers },
+    async (capture) => {
+      if (capture.kind !== "held") return await report(capture);
+      const { moment, ...outcome } = capture;
+      const id = sharedId ?? randomUUID();
+      heldMoments.set(id, moment);
+      try {
+        await report({ ...outcome, id });
+        while ((await input.next()).done !== true);
+      } finally {
+        heldMoments.delete(id);
+      }
+    },
+  );
   return null;
 };
 

@@ -2,6 +2,9 @@
 // The copy then shows one moment.
 
 import { DavitError } from "#core/base/errors.ts";
+import { pathsOverlap } from "#core/facts/volumes/host-folders.ts";
+import { isSystemPath, plainPath } from "#core/facts/volumes/local-data.ts";
+import { isHostPath } from "#core/protocol/cluster-backup-calls.ts";
 import type { MountingContainer } from "#ports/engine-volumes.ts";
 import { takeTurn } from "../base/container-turns.ts";
 import type { OperationContext, VolumeOperation } from "../base/operation.ts";
@@ -87,12 +90,17 @@ async function containersUsing(
   return (await Promise.all(names.map((name) => volumes.containersUsing(name)))).flat();
 }
 
-/** Lists the containers that can write to one of the volumes, running or not. */
+/** Lists the containers that can write to one of the volumes or paths of the host, running or not. */
 export async function writersOf(
   context: OperationContext,
   names: readonly string[],
 ): Promise<readonly MountingContainer[]> {
-  return (await containersUsing(context, names)).filter(
+  const { paths = [], volumes = [] } = Object.groupBy(names, (name) => (isHostPath(name) ? "paths" : "volumes"));
+  const ofVolumes = (await containersUsing(context, volumes)).filter(
     ({ mounts }) => mounts?.some(({ volume, isReadOnly }) => names.includes(volume) && isReadOnly !== true) ?? true,
   );
+  if (paths.length === 0) return ofVolumes;
+  const overlaps = (mounted: string): boolean =>
+    !isSystemPath(plainPath(mounted)) && paths.some((path) => pathsOverlap(path, plainPath(mounted)));
+  return [...ofVolumes, ...(await context.volumes.containersWriting(overlaps))];
 }

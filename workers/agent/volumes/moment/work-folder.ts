@@ -5,6 +5,7 @@ import { randomUUID } from "node:crypto";
 import { mkdir, readdir, readlink, rm, symlink } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { reasonOf } from "#core/base/errors.ts";
+import { isHostPath } from "#core/protocol/cluster-backup-calls.ts";
 import type { Log } from "#ports/log.ts";
 import type { VolumeOperationDeps } from "../base/operation.ts";
 import { runProgram } from "../base/program.ts";
@@ -17,7 +18,8 @@ export type WorkFolder = AsyncDisposable & { readonly path: string };
 
 export async function createWorkFolder(host: VolumeOperationDeps, volume: string): Promise<WorkFolder> {
   const name = `davit-moment-${randomUUID()}`;
-  const path = await listingsDirOf(host, { volume, staging: name });
+  // What is beside a folder of the host is not davit's.
+  const path = isHostPath(volume) ? join(host.stateDir, name) : await listingsDirOf(host, { volume, staging: name });
   const note = join(host.stateDir, NOTES, name);
   // A full disk must not prevent a backup. The folder is then in memory.
   await mkdir(join(host.stateDir, NOTES), { recursive: true })

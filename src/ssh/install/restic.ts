@@ -4,7 +4,7 @@
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { isResticAtLeast } from "#core/protocol/restic-output.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
-import { installPackages } from "#ssh/install/engine.ts";
+import { installPackages } from "./engine.ts";
 
 /** The minor version of restic (0.14) that introduced repository format 2, which adds compression. */
 const FIRST_MINOR_VERSION_WITH_FORMAT_2 = 14;
@@ -24,14 +24,14 @@ export async function requireRestic(host: HostCommands, nodeName: string): Promi
   });
 }
 
-export async function installRestic(host: HostCommands, nodeName: string): Promise<void> {
+export async function installRestic(host: HostCommands, nodeName: string, isFreshHost = false): Promise<void> {
   if ((await outputOf(host, ["restic", "version"])) !== undefined) return;
   const hasApt = (await outputOf(host, ["apt-get", "--version"])) !== undefined;
   try {
     await installPackages(host, {
       packageManager: hasApt ? "apt" : "dnf",
       packages: ["restic"],
-      refreshPackageIndex: false,
+      refreshPackageIndex: isFreshHost,
     });
   } catch (cause) {
     const remedy = hasApt

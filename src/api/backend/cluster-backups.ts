@@ -1,0 +1,17 @@
+// Defines what the API needs for the backups of the whole cluster, besides the state.
+
+import type { DataFacts, RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
+import type { Node } from "#core/model/records.ts";
+import type { BackupProgress, Snapshot } from "#core/model/volumes/volume-backup.ts";
+
+export type ClusterBackupBackend = {
+  /** Returns what the active run is doing. */
+  readonly activity: () => (Partial<BackupProgress> & { readonly step: string; readonly message?: string }) | undefined;
+  /** Returns how much has arrived of the items that a rebuild is restoring just now. */
+  readonly arrivedBytes: () => number;
+  readonly inspect: (node: Node, source: string, signal?: AbortSignal) => Promise<DataFacts>;
+  /** Opens the repository with this login, and creates it if there is none. */
+  readonly prepareRepository: (settings: RepositorySettings) => Promise<void>;
+  /** Lists a volume's backups in the cluster's repository, oldest first. */
+  readonly snapshotsOf: (volume: string) => Promise<readonly Snapshot[]>;
+};

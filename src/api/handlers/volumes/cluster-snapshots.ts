@@ -1,0 +1,50 @@
+// Finds a volume's backups among those of the whole cluster, for `davit volume snapshots` and `davit volume restore`.
+// The state that a confined token sees has no such backups.
+
+import { clusterBackupOf, savedVolumeOf } from "#core/backups/cluster/entries.ts";
+import { backupRecordOf, isSameSnapshot } from "#core/backups/volume-backups.ts";
+import { findByNameOrId } from "#core/commands/base/resolve.ts";
+import type { Volume } from "#core/model/records.ts";
+import type { BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
+import type { Backend } from "../../backend/backend.ts";
+import type { Actor } from "../../server/context.ts";
+import type { ApiDependencies } from "../../server/dependencies.ts";
+import { volumeBackupView } from "../../views/volumes/backup-views.ts";
+
+export async function listClusterSnapshots(
+  { backend, nodeQueries }: ApiDependencies,
+  actor: Actor,
+  volume: Volume,
+): Promise<readonly Snapshot[]> {
+  const { state } = backend.world();
+  if (clusterBackupOf(state) === undefined) return [];
+  try {
+    return await nodeQueries.run(actor, "snapshots of the cluster", volume.id, () =>
+      backend.clusterBackups.snapshotsOf(volume.name),
+    );
+  } catch (error) {
+    // The volume's own backups must stay within reach while the cluster's repository is down.
+    if (backupRecordOf(state, volume.id).lastBackup === undefined) throw error;
+    return [];
+  }
+}
+
+/** Returns the snapshot and its source, if `requested` means one of these backups. "latest" is the newest of both kinds. */
+export async function findClusterSnapshot(
+  backend: Backend,
+  ref: string,
+  requested: string,
+): Promise<{ readonly snapshot: string; readonly source: BackupSource } | undefined> {
+  const { state } = backend.world();
+  const [backup, volume] = [clusterBackupOf(state), findByNameOrId("volume", state.volume.values(), ref)];
+  if (backup === undefined) return undefined;
+  const source = { repository: backup.repository, volume: volume.name, password: "", isOfCluster: true } as const;
+  if (requested === "latest") {
+    const { snapshot } = savedVolumeOf(state, volume.name) ?? {};
+    return snapshot !== undefined && volumeBackupView(state, volume)?.isOfCluster ? { snapshot, source } : undefined;
+  }
+  const hasOwn = (volume.backup ?? backupRecordOf(state, volume.id).usedSettings) !== undefined;
+  if (!hasOwn) return { snapshot: requested, source };
+  const snapshots = await backend.clusterBackups.snapshotsOf(volume.name).catch(() => []);
+  return snapshots.some(({ id }) => isSameSnapshot(id, requested)) ? { snapshot: requested, source } : undefined;
+}

@@ -1,0 +1,53 @@
+// Creates the controllers for the backups of the whole cluster, and answers the API's questions that need a node.
+
+import type { ClusterBackupBackend } from "#api/backend/cluster-backups.ts";
+import { clusterBackupOf, entriesOf, snapshotsOf } from "#core/backups/cluster/entries.ts";
+import { INDEX_LABEL, neededSnapshots } from "#core/backups/cluster/repository.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { chooseIndexNode } from "#core/commands/backups/cluster/plan-run.ts";
+import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
+import type { RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
+import type { Controller, ControllerContext } from "../controllers/controller.ts";
+import { clusterTargetOf } from "../volumes/backup-targets.ts";
+import type { BackupTarget } from "../volumes/clients/repository-client.ts";
+import { listRepository } from "./client.ts";
+import { ClusterBackupController, type ClusterBackupInput } from "./cluster-backup-controller.ts";
+import { RebuildController, type RebuildInput } from "./rebuild-controller.ts";
+
+export function createClusterBackups(
+  context: ControllerContext,
+  input: ClusterBackupInput & RebuildInput,
+): { readonly backend: ClusterBackupBackend; readonly controllers: readonly Controller[] } {
+  const { queue, worldOf } = context;
+  const { client } = input;
+  const [backups, rebuild] = [new ClusterBackupController(context, input), new RebuildController(context, input)];
+  const targetOf = (settings: RepositorySettings, label: string): BackupTarget => {
+    const index = chooseIndexNode(worldOf(queue.state), settings.repository);
+    if (index.kind === "proceed") return clusterTargetOf({ ...input, state: queue.state }, settings, index.node, label);
+    throw new DavitError("unavailable", `cannot open ${settings.repository}: ${index.reason}`, {
+      hint: "see davit node ls",
+    });
+  };
+  const backend: ClusterBackupBackend = {
+    activity: () => backups.activity,
+    arrivedBytes: () => rebuild.arrivedBytes,
+    inspect: client.inspect,
+    prepareRepository: async (settings) => {
+      const target = targetOf(settings, INDEX_LABEL);
+      if ((await listRepository(client, target)) === undefined) await client.create(target, mainSiteNodes(queue.state));
+    },
+    snapshotsOf: async (volume) => {
+      const backup = clusterBackupOf(queue.state);
+      if (backup === undefined) return [];
+      const target = targetOf(backup, volume);
+      const listing = await listRepository(client, target);
+      if (listing === undefined)
+        throw new DavitError("unavailable", `${backup.repository} no longer has the cluster's backups`, {
+          hint: "check that its disk is mounted",
+        });
+      const valid = new Set([...neededSnapshots(listing), ...entriesOf(backup).flatMap(snapshotsOf)]);
+      return (await (await client.open(target)).run("listSnapshots", {})).filter(({ id }) => valid.has(id));
+    },
+  };
+  return { backend, controllers: [backups, rebuild] };
+}

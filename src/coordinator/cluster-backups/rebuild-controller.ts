@@ -1,0 +1,167 @@
+// Brings the data and the stored images of a rebuilt cluster back from its backup. The planner starts a stack when all
+// of its items are back. A failed item is tried again, so the user only has to remove the cause.
+
+import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
+import { IMAGE_LABEL } from "#core/backups/cluster/repository.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { chooseIndexNode, nodeObstacle } from "#core/commands/backups/cluster/plan-run.ts";
+import { rebuildOf } from "#core/facts/cluster/rebuild.ts";
+import type { ClusterBackup } from "#core/model/cluster/cluster-backup.ts";
+import type { Rebuild, RebuildItem } from "#core/model/cluster/rebuild.ts";
+import type { Node } from "#core/model/records.ts";
+import { blobsOf } from "#core/model/services/image.ts";
+import type { BackupProgress } from "#core/model/volumes/volume-backup.ts";
+import { volumeByName } from "#core/model/world.ts";
+import { isSettledOtherwise, itemKey, recordItem, successorOf } from "#core/restore/rebuild/steps.ts";
+import type { BlobStore } from "#images/blob-store.ts";
+import { type ByteStream, inParts } from "#images/streams.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { Retry } from "../controllers/work-queue.ts";
+import { dockerLabelsOf } from "../volumes/activation.ts";
+import { type ClusterKeys, clusterTargetOf } from "../volumes/backup-targets.ts";
+import type { ClusterBackupClient } from "./client.ts";
+
+const CHECK_INTERVAL_MS = 1_000;
+const RESTORES_PER_NODE = 3;
+const UPLOADER = "rebuild";
+
+export type RebuildInput = ClusterKeys & {
+  readonly client: ClusterBackupClient;
+  readonly blobs: Pick<BlobStore, "receive" | "sizeOf" | "discardPartial">;
+};
+
+type ItemResult = Pick<RebuildItem, "state" | "reason">;
+
+export class RebuildController extends Controller {
+  readonly #input: RebuildInput;
+  /** The items that are being restored, by their key. */
+  readonly #running = new Map<string, { readonly node: Node; readonly abort: AbortController; doneBytes: number }>();
+  /** The folders that were left out of the backup, and were not on the new host either. */
+  readonly #absentFolders = new Set<string>();
+
+  constructor(context: ControllerContext, input: RebuildInput) {
+    super(context, { name: "rebuild", wakeOn: ({ kind }) => kind === "cluster", retryMs: CHECK_INTERVAL_MS });
+    this.#input = input;
+  }
+
+  /** Returns how much of the running restores has arrived. */
+  get arrivedBytes(): number {
+    return this.#running.values().reduce((sum, { doneBytes }) => sum + doneBytes, 0);
+  }
+
+  protected override reconcile(): NextRunMs {
+    const { queue } = this.context;
+    const [rebuild, backup] = [rebuildOf(queue.state), clusterBackupOf(queue.state)];
+    const open = rebuild?.hasNodes === true ? rebuild.items.filter(({ state }) => state !== "restored") : [];
+    for (const [key, { abort }] of this.#running) if (!open.some((item) => itemKey(item) === key)) abort.abort();
+    if (rebuild === undefined || backup === undefined || open.length === 0) return undefined;
+    for (const item of open) {
+      const key = itemKey(item);
+      if (isSettledOtherwise(queue.state, item))
+        this.jobs.run(`${key} ends`, async () => void (await queue.commit(recordItem(item, { state: "restored" }))));
+      else if (item.state === "left_out") this.#lookFor(rebuild, item);
+      else this.#start(rebuild, backup, item);
+    }
+    return CHECK_INTERVAL_MS;
+  }
+
+  /** A folder that the backup lacks may be on a disk or a share that the new host has too. */
+  #lookFor(rebuild: Rebuild, item: RebuildItem): void {
+    const { queue, worldOf } = this.context;
+    const [key, node] = [itemKey(item), successorOf(queue.state, rebuild, item.node)];
+    if (item.kind !== "host_folder" || node === undefined || this.#absentFolders.has(key)) return;
+    if (nodeObstacle(worldOf(queue.state), node) !== undefined) return;
+    this.jobs.run(key, async () => {
+      const facts = await this.#input.client.inspect(node, item.source);
+      if (facts.kind === "missing" || ("isEmpty" in facts && facts.isEmpty)) this.#absentFolders.add(key);
+      else await queue.commit(recordItem(item, { state: "restored" }));
+      return undefined;
+    });
+  }
+
+  #start(rebuild: Rebuild, backup: ClusterBackup, item: RebuildItem): void {
+    const { queue, worldOf } = this.context;
+    const world = worldOf(queue.state);
+    const successor = successorOf(queue.state, rebuild, item.node);
+    const place =
+      item.kind === "image" || successor === undefined
+        ? chooseIndexNode(world, backup.repository)
+        : (nodeObstacle(world, successor) ?? { kind: "proceed", node: successor });
+    const failure = item.kind !== "image" && successor === undefined ? "its new node was removed" : undefined;
+    if (failure !== undefined || place.kind === "fail") {
+      const reason = failure ?? (place.kind === "fail" ? place.reason : "");
+      if (reason !== item.reason)
+        this.jobs.run(
+          `${itemKey(item)} waits`,
+          async () => void (await queue.commit(recordItem(item, { state: "pending", reason }))),
+        );
+    } else if (place.kind === "proceed") {
+      const busy = [...this.#running.values()].filter(({ node }) => node.id === place.node.id);
+      // A repeated command has cleared the reason, and need not wait for the end of the backoff.
+      const key = `${itemKey(item)} ${item.reason === undefined ? "" : "again"}`;
+      if (busy.length < RESTORES_PER_NODE && !this.#running.has(itemKey(item)))
+        this.jobs.run(key, () => this.#attempt(backup, item, place.node));
+    }
+  }
+
+  async #attempt(backup: ClusterBackup, item: RebuildItem, node: Node): Promise<Retry | undefined> {
+    const running = { node, abort: new AbortController(), doneBytes: 0 };
+    this.#running.set(itemKey(item), running);
+    const onProgress = ({ doneBytes }: BackupProgress): void =>
+      void (running.doneBytes = Math.min(doneBytes, item.bytes));
+    const { signal } = running.abort;
+    try {
+      const result = await this.#restore(backup, item, node, { signal, onProgress }).catch(
+        (error: unknown): ItemResult => ({ state: "pending", reason: reasonOf(error) }),
+      );
+      if (this.isStopped || signal.aborted) return undefined;
+      await this.context.queue.commit(recordItem(item, result));
+      return result.reason === undefined ? undefined : { reason: result.reason };
+    } finally {
+      this.#running.delete(itemKey(item));
+    }
+  }
+
+  async #restore(
+    backup: ClusterBackup,
+    { kind, name, source, snapshot = "", isFile }: RebuildItem,
+    node: Node,
+    options: { readonly signal: AbortSignal; readonly onProgress: (progress: BackupProgress) => void },
+  ): Promise<ItemResult> {
+    const { state } = this.context.queue;
+    const { client } = this.#input;
+    const label = kind === "image" ? IMAGE_LABEL : name;
+    const target = { ...clusterTargetOf({ ...this.#input, state }, backup, node, label), ...options };
+    const { run } = await client.open(target);
+    if (kind === "image") {
+      await this.#receiveImage(source, client.load(target, snapshot));
+      return { state: "restored" };
+    }
+    const volume = volumeByName(state, source);
+    const result = await run("restoreInPlace", {
+      source,
+      snapshot,
+      isFile,
+      labels: volume ? dockerLabelsOf(volume) : {},
+    });
+    return result === "restored"
+      ? { state: result }
+      : { state: result, reason: `${node.name} already has files there` };
+  }
+
+  /** The store checks the digest of each blob. */
+  async #receiveImage(reference: string, stream: ByteStream): Promise<void> {
+    const { blobs } = this.#input;
+    const image = this.context.queue.state.image.values().find((one) => one.reference === reference);
+    const wanted = image === undefined ? [] : blobsOf(image);
+    for await (const [blob, bytes] of inParts(stream, wanted)) {
+      if ((await blobs.sizeOf(blob.digest)) !== undefined) continue;
+      // Two images with a layer in common may arrive at the same time.
+      const uploader = `${UPLOADER}-${image?.digest.slice(-12)}`;
+      await blobs.discardPartial(blob.digest, uploader);
+      await blobs.receive(blob, 0, bytes, uploader);
+      if ((await blobs.sizeOf(blob.digest)) === undefined)
+        throw new DavitError("unavailable", "its backup is incomplete");
+    }
+  }
+}

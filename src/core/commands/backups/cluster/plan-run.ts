@@ -1,0 +1,150 @@
+// Decides what a run of the cluster's backup does next: which stack has its turn, what it saves, and which node writes
+// the index. Pure.
+
+import { type ClusterData, clusterDataOf, lastingServices, stackOf } from "../../../backups/cluster/data.ts";
+import { entriesOf } from "../../../backups/cluster/entries.ts";
+import { byName } from "../../../base/compare.ts";
+import { describeItem, rebuildOf } from "../../../facts/cluster/rebuild.ts";
+import { mainSiteNodes } from "../../../facts/nodes/sites.ts";
+import { currentRolloutOf, isInProgress } from "../../../facts/services/rollouts.ts";
+import { volumeBlockReason } from "../../../facts/volumes/blocked-volumes.ts";
+import { isDataMissing, pinOf } from "../../../facts/volumes/copies.ts";
+import { transferOf } from "../../../facts/volumes/volume-transfers.ts";
+import type { ClusterBackup, StackEntry } from "../../../model/cluster/cluster-backup.ts";
+import { nodeSupports } from "../../../model/features.ts";
+import type { Node } from "../../../model/records.ts";
+import type { StoredImage } from "../../../model/services/image.ts";
+import { parseRepository } from "../../../model/volumes/backup-repository.ts";
+import { type State, versionKey, type World } from "../../../model/world.ts";
+import { imageUses } from "../../images/images.ts";
+
+/** Most deployments and moves end sooner, and the other stacks wait for the index meanwhile. */
+export const MAX_WAIT_MS = 600_000;
+
+export type Obstacle = { readonly kind: "wait" | "fail"; readonly reason: string };
+
+export type PlannedData = ClusterData & { readonly holder: Node; readonly generation?: string | undefined };
+
+export type StackPlan = Pick<StackEntry, "versions"> & {
+  readonly kind: "proceed";
+  readonly stack: string;
+  readonly data: readonly PlannedData[];
+  readonly warnings: readonly string[];
+};
+
+/** Returns the data to save by stack, also for the stacks without any. */
+export function dataByStack(state: State, backup: ClusterBackup): ReadonlyMap<string, readonly ClusterData[]> {
+  const data = clusterDataOf(state, backup).filter(({ leftOut }) => leftOut === undefined);
+  const services = lastingServices(state).filter(({ expiresAtMs }) => expiresAtMs === undefined);
+  const stacks = [...new Set([...services.map(stackOf), ...data.map(({ stack }) => stack)])].sort();
+  return new Map(stacks.map((stack) => [stack, data.filter((one) => one.stack === stack)]));
+}
+
+/** `mayWait` is false once the stack has waited for `MAX_WAIT_MS`. */
+export function planStack(
+  world: World,
+  stack: string,
+  stackData: readonly ClusterData[],
+  mayWait: boolean,
+): StackPlan | Obstacle {
+  const { state } = world;
+  const absent = rebuildOf(state)?.items.find(
+    (item) => item.stacks.includes(stack) && (item.state === "pending" || item.state === "occupied"),
+  );
+  const obstacles = [
+    ...(absent === undefined ? [] : [fail(`${describeItem(absent)} is not back from the backup yet`)]),
+    ...stackData.flatMap((data) => dataObstacle(world, data) ?? []),
+  ];
+  const obstacle = obstacles.find(({ kind }) => kind === "fail") ?? obstacles[0];
+  if (obstacle !== undefined) return mayWait ? obstacle : fail(obstacle.reason);
+  const services = lastingServices(state).filter((service) => stackOf(service) === stack);
+  const updating = services.find((service) => {
+    const rollout = currentRolloutOf(state, service);
+    return stackData.length > 0 && rollout?.fromVersion !== undefined && isInProgress(rollout);
+  });
+  if (updating !== undefined && mayWait) return wait(`${updating.name} is being updated`);
+  return {
+    kind: "proceed",
+    stack,
+    versions: services.map(({ id, version }) => ({ id, version })),
+    data: stackData.flatMap((data) => {
+      const holder = state.node.get(data.nodeId ?? "");
+      const generation = data.volume && pinOf(state, data.volume.id).lineage?.generation;
+      return holder === undefined ? [] : { ...data, holder, generation };
+    }),
+    warnings: updating === undefined ? [] : [`${updating.name} was being updated, so a rebuild runs its new version`],
+  };
+}
+
+function dataObstacle(world: World, { name, node, nodeId, volume }: ClusterData): Obstacle | undefined {
+  const { state } = world;
+  const holder = state.node.get(nodeId ?? "");
+  if (holder === undefined) return fail(`${name} is on ${node === "" ? "a node" : node}, which was removed`);
+  const obstacle = nodeObstacle(world, holder);
+  if (obstacle !== undefined || volume === undefined) return obstacle;
+  if (isDataMissing(pinOf(state, volume.id))) return fail(`the data of ${name} is gone from ${node}`);
+  const blockReason = volumeBlockReason(state, volume);
+  if (blockReason !== undefined) return wait(`${name}: ${blockReason.reason}`);
+  // Until a move locks its volumes, their data is still the current one.
+  const isReplaced =
+    transferOf(state, volume.id)?.isLocked === true || state.volumeBackup.get(volume.id)?.run?.kind === "restore";
+  return isReplaced ? wait(`${name} is being moved or restored`) : undefined;
+}
+
+export function nodeObstacle({ state, presence }: World, { id, name }: Node): Obstacle | undefined {
+  if (presence.get(id) === "lost") return fail(`${name} is lost`);
+  if (presence.get(id) !== "ready") return wait(`${name} does not answer`);
+  return nodeSupports(state, id, "clusterBackups")
+    ? undefined
+    : fail(`the agent of ${name} is too old: run davit upgrade`);
+}
+
+/**
+ * Chooses the node that lists the repository, and that stores and fetches the coordinator's files. These use the
+ * operation's streams, which a repository on another node would need for itself.
+ */
+export function chooseIndexNode(
+  world: World,
+  repositoryText: string,
+): { readonly kind: "proceed"; readonly node: Node } | Obstacle {
+  const repository = parseRepository(repositoryText);
+  const nodes = mainSiteNodes(world.state)
+    .filter(({ name }) => repository?.kind !== "node" || name === repository.node)
+    .toSorted(byName);
+  const node = nodes.find((one) => nodeObstacle(world, one) === undefined);
+  if (node !== undefined) return { kind: "proceed", node };
+  const obstacles = nodes.flatMap((one) => nodeObstacle(world, one) ?? []);
+  const none =
+    repository?.kind === "node" ? `${repository.node} is no node of the main site` : "the cluster has no node";
+  return obstacles.find(({ kind }) => kind === "wait") ?? obstacles[0] ?? fail(none);
+}
+
+/** Whether the files that were read are still the stack's data, and these versions have run on them. */
+export function isStillValid(plan: StackPlan, now: StackPlan | Obstacle): boolean {
+  if (plan.data.length === 0) return true;
+  if (now.kind !== "proceed" || JSON.stringify(now.versions) !== JSON.stringify(plan.versions)) return false;
+  return plan.data.every(({ source, nodeId, generation }) =>
+    now.data.some(
+      (one) => one.source === source && one.nodeId === nodeId && (generation ?? one.generation) === one.generation,
+    ),
+  );
+}
+
+/** Returns the stored images and folders that the services need after a rebuild. */
+export function imagesToSave(state: State, backup: Pick<ClusterBackup, "stacks">): readonly StoredImage[] {
+  const versions = [...lastingServices(state), ...entriesOf(backup).flatMap((entry) => entry.versions)];
+  const keys = new Set(versions.map(({ id, version }) => versionKey(id, version)));
+  const references = new Set(
+    imageUses(state).flatMap(({ reference, version }) => (keys.has(version.id) ? reference : [])),
+  );
+  const images = [...state.image.values()].filter(({ reference }) => references.has(reference));
+  return [...new Map(images.map((image) => [image.reference, image])).values()];
+}
+
+function wait(reason: string): Obstacle {
+  return { kind: "wait", reason };
+}
+
+function fail(reason: string): Obstacle {
+  return { kind: "fail", reason };
+}

@@ -1,0 +1,38 @@
+// Defines the further requests to an agent that a backup of the whole cluster and a rebuild need. Data only.
+
+import type { DataFacts, ListedSnapshot } from "../model/cluster/cluster-backup.ts";
+
+/** `source` is the name of a Docker volume, or a path on the host. */
+export type DataSource = { readonly source: string };
+
+export type InPlaceRestore = DataSource & {
+  readonly snapshot: string;
+  readonly isFile?: true | undefined;
+  /** The labels of a new Docker volume. */
+  readonly labels: Readonly<Record<string, string>>;
+};
+
+export type ClusterResticOperations = {
+  /** Lists the snapshots of all labels, oldest first. */
+  listRepository: { input: object; result: readonly ListedSnapshot[] };
+  /** Stores the operation's input as a snapshot with one file. */
+  storeStream: {
+    input: { readonly tags: readonly string[] };
+    result: { readonly snapshot: string; readonly bytes: number };
+  };
+  /** Outputs the file of such a snapshot. */
+  loadStream: { input: { readonly snapshot: string }; result: null };
+  /** Restores a snapshot to a place without files, and overwrites nothing. A repeat finishes an interrupted call. */
+  restoreInPlace: { input: InPlaceRestore; result: "restored" | "occupied" };
+  /** Reads all stored data, and rejects if any is missing or damaged. */
+  checkRepository: { input: object; result: null };
+};
+
+export type ClusterBackupOperations = { inspectData: { request: DataSource; result: DataFacts } };
+
+/** The name of the one file in a snapshot of `storeStream`. */
+export const STREAM_FILE = "stream";
+
+export function isHostPath(source: string): boolean {
+  return source.startsWith("/");
+}
