@@ -42,6 +42,8 @@ export type Placement =
 
 /** Returns the node for a task, or the reason why there is none. */
 export function place(world: World, cluster: ClusterUsage, nowMs: number, request: PlacementRequest): Placement {
+  const rebuildReason = rebuildWaitReason(world.state, request.serviceId);
+  if (rebuildReason !== undefined) return { reason: rebuildReason };
   const context = schedulingContext(world, cluster, nowMs, request);
   if (shouldWaitForNodes(context)) return { reason: CONNECTING_REASON, isWaitingForNodes: true };
   const bestNode = canReuseRanking(context) ? bestFromRanking(context) : undefined;
