@@ -6,7 +6,7 @@ import type { Constraint, ServiceSpec, TaskTemplate } from "../../model/services
 import type { FolderPin } from "../../model/volumes/volume-pin.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { confinedPatternsOf } from "../access/confined-stacks.ts";
-import { isPattern, predicateOf } from "../nodes/constraint.ts";
+import { formerNamesOf, isPattern, predicateOf } from "../nodes/constraint.ts";
 import { findUnmetConstraint } from "../nodes/node-constraints.ts";
 import { type Sidecar, sidecarsByMainId } from "../services/sidecars.ts";
 import { dataNodesOf, isGlobalService } from "./copies.ts";
@@ -112,7 +112,7 @@ export function imageTiesOf(state: State, service: Service, template: TaskTempla
   const pin = findImageVolumePin(state, service.id, 1);
   const spec = pin && currentSpecOf(state, service);
   if (pin === undefined || spec === undefined) return [];
-  if (isPlacedOtherwise(state, template) || isExcludedByName(template.placement.constraints, pin)) return [];
+  if (isPlacedOtherwise(state, template) || isExcludedByName(state, template.placement.constraints, pin)) return [];
   const paths = tyingImagePaths({ ...spec, template, mode: service.mode }, pin.paths);
   return paths.map((path) => ({ path, target: path, readOnly: false, service: service.name, pins: [pin] }));
 }
@@ -125,7 +125,7 @@ export function tiesOf(state: State, service: Service, template: TaskTemplate, s
   const { constraints } = template.placement;
   const folders = hostFoldersOf({ ...currentSpecOf(state, service), template });
   if (folders.length === 0 || namesOneNode(constraints) || followsSecondCopy(state, template, slot)) return [];
-  const pins = folderPinsOf(state).filter((pin) => !isExcludedByName(constraints, pin));
+  const pins = folderPinsOf(state).filter((pin) => !isExcludedByName(state, constraints, pin));
   const own = pins.find((pin) => isPinOf(service, pin) && pin.slot === pinSlotOf(service, slot));
   const written = folders.filter(({ readOnly }) => !readOnly);
   if (own !== undefined && written.length > 0) {
@@ -161,7 +161,7 @@ function pinsOfOthers(state: State, service: Service, path: string, pins: readon
       const spec = owner && currentSpecOf(state, owner);
       if (owner === undefined || spec === undefined) return nodeOfPin(state, pin) ? "removed" : "unused";
       const isInUse = slotsOf(owner).includes(pin.slot) && overlaps(writableHostFolders(spec));
-      return isInUse && !isExcludedByName(spec.template.placement.constraints, pin) ? "current" : "unused";
+      return isInUse && !isExcludedByName(state, spec.template.placement.constraints, pin) ? "current" : "unused";
     },
   );
   return current.length > 0 ? current.filter((pin) => !isPinOf(service, pin)) : removed;
@@ -190,8 +190,9 @@ export function namesOneNode(constraints: readonly Constraint[]): boolean {
 }
 
 /** Other constraints end no tie, because a change of a node's labels must not take a service from its data. */
-export function isExcludedByName(constraints: readonly Constraint[], { nodeName }: FolderPin): boolean {
-  return constraints.some((one) => one.attribute === "node.hostname" && !predicateOf(one)(nodeName));
+export function isExcludedByName(state: State, constraints: readonly Constraint[], pin: FolderPin): boolean {
+  const names = (): readonly string[] => [pin.nodeName, ...formerNamesOf(state.node.get(pin.nodeId) ?? { labels: {} })];
+  return constraints.some((one) => one.attribute === "node.hostname" && !names().some(predicateOf(one)));
 }
 
 /** Returns the names of the nodes to which the service's own mounts tie its tasks, or would with `keepsHostTies`. */

@@ -32,14 +32,14 @@ export function dataOf(state: State, service: Service): readonly PlacedData[] {
   const { constraints } = spec.template.placement;
   const volumes = slots.flatMap((slot) => volumeDataOf(state, spec, slot));
   const awaitsFolder = (pin: FolderPin): boolean =>
-    service.keepsHostTies === true && !isExcludedByName(constraints, pin);
+    service.keepsHostTies === true && !isExcludedByName(state, constraints, pin);
   // A user can copy a folder to the node that a constraint names, but not an image's volume. Only `!=` gives that up.
   const exclusions = constraints.filter(({ operator }) => operator === "!=");
   const awaitsImageVolume = (pin: FolderPin, path: string): boolean =>
     !volumes.some(({ isAwaited }) => isAwaited) &&
     // A migration often takes the image of its database only for the client.
     (volumes.length === 0 || servicesAwaiting(state, service).length === 0) &&
-    !isExcludedByName(exclusions, pin) &&
+    !isExcludedByName(state, exclusions, pin) &&
     tyingImagePaths(spec, [path]).length > 0;
   const positionOf = (pin: FolderPin): Pick<PlacedData, "slot" | "nodeId"> => ({
     slot: pin.slot,
