@@ -21,6 +21,7 @@ const SUITES = [
     "takeover-upgrade",
     "plain-updates",
     "quick-releases",
+    "quick-rebuild",
     "database-backups",
     "quick-apps",
   ],

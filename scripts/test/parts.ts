@@ -113,8 +113,8 @@ export const PARTS: readonly Part[] = [
   lab("plain-updates", "long-lab", "test/lab/rollouts/plain-updates.*"),
   lab("quick-releases", "long-lab", "test/lab/rollouts/quick-releases.*"),
   lab("database-backups", "long-lab", "test/lab/backups/database-backups.*"),
-  lab("quick-rebuild", "long-lab", "test/lab/rebuild/quick-rebuild.*"),
   lab("rebuild", "long-lab", "test/lab/rebuild/*"),
+  lab("quick-rebuild", "long-lab", "test/lab/rebuild/quick-rebuild.*"),
   // Details, and many repetitions.
   lab(
     "extended",
