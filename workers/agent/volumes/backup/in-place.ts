@@ -46,9 +46,12 @@ export async function restoreInPlace(restic: NodeRestic, request: InPlaceRestore
   const mark = join(restic.workDir, `arrived-${snapshot}`);
   const sync = (): Promise<void> =>
     runProgramOrThrow("cannot write the restored data to disk", ["sync", "-f", dirname(arrival)], { signal });
+  const isOccupied = isFile ? existsSync(target) : await hasFiles(target);
+  // The files may have been removed since the mark was written.
+  if (!isOccupied && !existsSync(join(arrival, "data"))) await rm(mark, { force: true });
   if (!existsSync(mark)) {
     await removeFolder(arrival);
-    if (isFile ? existsSync(target) : await hasFiles(target)) return "occupied";
+    if (isOccupied) return "occupied";
     await download(restic, request, arrival).catch(async (error: unknown) => {
       await removeFolder(arrival);
       throw error;
