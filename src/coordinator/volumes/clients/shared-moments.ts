@@ -61,11 +61,10 @@ async function serve(
   if (hasFailed && members.length > 1) {
     const groups = [...Map.groupBy(active, ({ group, volume }) => group ?? volume).values()];
     for (const part of groups.length > 1 ? groups : [...active].map((member) => [member]))
-      await serve(
-        part,
-        pausesMs,
-        volumes.filter((volume) => !part.some((member) => member.volume === volume)),
-      );
+      await serve(part, pausesMs, [
+        ...apartFrom,
+        ...volumes.filter((volume) => !part.some((member) => member.volume === volume)),
+      ]);
     return;
   }
   for (const member of active) {
