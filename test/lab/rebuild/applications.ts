@@ -55,7 +55,7 @@ export function writeProjects(home: string, images: { readonly postgres: string;
     services: {
       db: {
         image: images.postgres,
-        environment: { POSTGRES_DB: "app" },
+        environment: { POSTGRES_DB: "app", POSTGRES_PASSWORD: "unused" },
         volumes: ["data:/var/lib/postgresql/data"],
         healthcheck: { test: "psql -h 127.0.0.1 -U postgres -l", interval: "1s", start_period: "1m" },
         deploy: on("n2"),
