@@ -2,6 +2,8 @@
 
 import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
 import type { CertificateRequest } from "#contract/network/ingress.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import type { Rebuild } from "#core/model/cluster/rebuild.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { networkOf, serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";
@@ -13,6 +15,18 @@ export function ownCertificate(): CertificateRequest {
   const authority = { certificatePem: newCaCertificate("other", authorityKey, Date.now(), 1e10), keyPem: authorityKey };
   const hosts = ["shop.example.com"];
   return { certificatePem: newCertificate({ hosts, keyPem, authority, nowMs: Date.now(), lifetimeMs: 1e10 }), keyPem };
+}
+
+/** Records a rebuild that holds back no service. */
+export function addRebuild({ backend: { model } }: Serving): void {
+  const rebuild: Rebuild = {
+    backupAtMs: 0,
+    hasNodes: true,
+    oldNodes: [{ name: "old", labels: {} }],
+    items: [{ kind: "host_folder", name: "/a", source: "/a", stacks: [], services: [], bytes: 0, state: "left_out" }],
+    notes: [],
+  };
+  model.state.cluster.set("cluster", { ...clusterOf(model.state), rebuild });
 }
 
 /** Adds nodes, a stack, a certificate, a token, a secret and a registry login to the cluster. */

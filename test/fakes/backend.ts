@@ -45,6 +45,7 @@ import { SimStore, StoreFile } from "#test/sim/fakes/sim-store.ts";
 import { Lifetime } from "#test/sim/kernel/scheduler.ts";
 import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
 import { readExecRequest } from "#workers/agent/http/exec.ts";
+import { FakeClusterBackups } from "./cluster-backups.ts";
 import { commandContext } from "./command-context.ts";
 import { controllerContext } from "./controller-context.ts";
 import { FakePair } from "./fake-pair.ts";
@@ -384,6 +385,7 @@ export type TestBackend = FakeCluster &
     readonly disk: { freeBytes: number; totalBytes: number };
     readonly storageController: StorageController;
     readonly pair: FakePair;
+    readonly clusterRepository: FakeClusterBackups;
   };
 
 function bytesIn(folder: string): number {
@@ -396,7 +398,7 @@ function bytesIn(folder: string): number {
 /** Creates a coordinator that has just started for the first time. It has no nodes, unless `existing` has some. */
 export async function createTestBackend(
   imagesFolder = "/dev/null/images",
-  existing?: WorldModel,
+  existing?: WorldModel & { readonly repository?: FakeClusterBackups },
 ): Promise<TestBackend> {
   const around = new FakeCluster(existing);
   const { model, file, clock } = around;
@@ -436,8 +438,10 @@ export async function createTestBackend(
     send: createSender((encrypted) => decrypt(secretKey, encrypted), createSystemClock()),
   });
   const pair = new FakePair(() => queue.state);
+  const clusterRepository = existing?.repository ?? new FakeClusterBackups(model);
   const backend: Backend = createBackend({
     ...around.hosts,
+    clusterBackups: clusterRepository,
     databases: new DatabaseController(context, async (_node, places) =>
       places.map((place) => around.databaseIn(place)),
     ),
@@ -471,7 +475,7 @@ export async function createTestBackend(
       await usage.recordMinute();
     }
   };
-  return Object.assign(around, backend, { recordUsage, disk, storageController, pair });
+  return Object.assign(around, backend, { recordUsage, disk, storageController, pair, clusterRepository });
 }
 
 /** A scheduler that makes disk operations complete without delay. */

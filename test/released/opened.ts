@@ -120,6 +120,13 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     volumeStore: nowhere,
     transfers: nowhere,
     backups: nowhere,
+    clusterBackups: {
+      activity: () => undefined,
+      arrivedBytes: () => 0,
+      inspect: unreachable,
+      prepareRepository: unreachable,
+      snapshotsOf: unreachable,
+    },
     stagingCleanup: nowhere,
     cleanupMessageOf: () => "",
     addressAdviceFor: () => undefined,

@@ -80,6 +80,7 @@ describe("what a confined token sees", () => {
     for (const act of [
       () => confined.recoveryInfo(),
       () => confined.standby.members(),
+      () => confined.clusterBackups.snapshotsOf("ci_data"),
       () => confined.notifications.messages(),
     ])
       expect(act).toThrow("the token 'ci' is confined to the stack ci");

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { progressView } from "#api/views/services/progress.ts";
 import { ENDPOINTS } from "#contract/api.ts";
 import { progressSchema } from "#contract/cluster/system.ts";
-import { populateCluster, ownCertificate } from "../populate-cluster.ts";
+import { addRebuild, populateCluster, ownCertificate } from "../populate-cluster.ts";
 import { serve } from "../serving.ts";
 
 type Operation = {
@@ -57,6 +57,10 @@ describe("API responses", () => {
     const serving = await serve();
     await populateCluster(serving);
     await serving.client("PUT /v1/configs/{name}", { name: "site", body: { data: "eA==" } });
+    await serving.client("PATCH /v1/cluster-backup", { body: { repository: "/mnt/nas" } });
+    await serving.client("POST /v1/cluster-backup/runs", { body: {} });
+    serving.backend.clusterRepository.work();
+    addRebuild(serving);
     const refs: Readonly<Record<string, string>> = {
       nodes: "n1",
       services: "shop_web",

@@ -9,7 +9,7 @@ import { startReceiver } from "#test/fakes/http-receiver.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";
 import { configOf, digestOf } from "#test/images/archives.ts";
-import { populateCluster, ownCertificate } from "../populate-cluster.ts";
+import { addRebuild, populateCluster, ownCertificate } from "../populate-cluster.ts";
 import { serve, type Serving } from "../serving.ts";
 
 type Content = Readonly<Record<string, unknown>>;
@@ -132,6 +132,14 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["GET", "/v1/limits"],
     ["PATCH", "/v1/grants/shop", { add: ["port=8080"] }],
     ["GET", "/v1/grants"],
+    ["POST", "/v1/cluster-backup/preview", { repository: "/mnt/all" }],
+    ["PATCH", "/v1/cluster-backup", { repository: "/mnt/all" }],
+    ["POST", "/v1/cluster-backup/runs", {}],
+    [ADVANCE_TIME, "500"],
+    ["GET", "/v1/cluster-backup"],
+    ["DELETE", "/v1/cluster-backup"],
+    ["POST", "/v1/rebuild", { repository: "/mnt/all", login: {}, successors: { old: "n1" }, areOldHostsOff: true }],
+    ["GET", "/v1/rebuild"],
     ["DELETE", "/v1/restore-warnings"],
     ["POST", "/v1/notification-channels", { kind: "webhook", address: receiverUrl }],
     ["POST", "/v1/notification-channels/webhook/test"],
@@ -293,6 +301,7 @@ describe("the published OpenAPI document", () => {
     await populateCluster(serving);
     const { backend, client } = serving;
     backend.model.node("n3");
+    addRebuild(serving);
     const unreportedHosts = [{ name: "n9", host: "10.0.0.9" }];
     for (const [id, cluster] of backend.model.state.cluster)
       backend.model.state.cluster.set(id, {
@@ -323,6 +332,7 @@ describe("the published OpenAPI document", () => {
     for (const call of everyCall(startReceiver().url)) {
       const [method, path] = call;
       if (method === ADVANCE_TIME) {
+        backend.clusterRepository.work();
         backend.run(Number(path));
         continue;
       }

@@ -27,7 +27,9 @@ async function deployed(volumes: object, keys: object = {}) {
 describe("volumes without a backup", () => {
   test("are named in one line that is no problem, until they have one", async () => {
     const { davit, setLastBackup } = await deployed({ data: {}, log: backedUp() });
-    expect((await davit("status")).said).toMatch(/^no problems\n\nvolumes without a backup: shop_data, shop_log \(/);
+    expect((await davit("status")).said).toContain(
+      "no problems\n\ndata without a backup: shop_data, shop_log\n  back up everything: davit backup --to REPOSITORY",
+    );
     setLastBackup({});
     expect((await davit("status")).said).not.toContain("without a backup");
   });
@@ -63,7 +65,7 @@ describe("data outside of volumes", () => {
     const device = { driver_opts: { type: "none", o: "bind", device: "/srv/data/" } };
     const keys = { image: "stateful:1", volumes: [...FOLDER.volumes, "/srv/media:/again", "own:/own"] };
     const { davit, clientOf } = await deployed({ own: device }, keys);
-    const line = "without a backup: /srv/media on n1, /srv/data on n1, /data in shop_db (";
+    const line = "without a backup: /srv/media on n1, /srv/data on n1, shop_db:/data\n";
     expect((await davit("status")).said).toContain(line);
     await davit("stop -d");
     expect((await davit("status")).said).toContain(line);

@@ -1,0 +1,118 @@
+// Stands in for the nodes and the repository of the backups of the whole cluster. The real commands plan each run and
+// record its results; the test decides how large the data is, and what fails.
+
+import type { ClusterBackupBackend } from "#api/backend/cluster-backups.ts";
+import { clusterBackupOf, findSaved, heldAfter, isTooLarge } from "#core/backups/cluster/entries.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { dataByStack, imagesToSave, planStack, type StackPlan } from "#core/commands/backups/cluster/plan-run.ts";
+import { finishRun, prepareIndex, recordStack } from "#core/commands/backups/cluster/run-results.ts";
+import type { Update } from "#core/commands/base/command.ts";
+import type { ClusterBackup, RepositorySettings, SavedData, StackEntry } from "#core/model/cluster/cluster-backup.ts";
+import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
+import { applyChanges } from "#core/model/world.ts";
+import type { WorldModel } from "./world-model.ts";
+
+const DEFAULT_BYTES = 4_096;
+
+export class FakeClusterBackups implements ClusterBackupBackend {
+  /** The sizes of volumes and folders, by their source. */
+  readonly bytes = new Map<string, number>();
+  /** What goes wrong when a stack is saved, by its name. */
+  readonly failures = new Map<string, string>();
+  readonly warnings = new Map<string, string>();
+  /** While this is set, each access to the repository fails with it. */
+  error: string | undefined;
+  readonly opened: RepositorySettings[] = [];
+  readonly #snapshots: (Snapshot & { readonly label: string })[] = [];
+  readonly #model: WorldModel;
+
+  constructor(model: WorldModel) {
+    this.#model = model;
+  }
+
+  readonly activity: ClusterBackupBackend["activity"] = () =>
+    clusterBackupOf(this.#model.state)?.run && { step: "the repository" };
+
+  readonly arrivedBytes = (): number => 0;
+
+  readonly inspect: ClusterBackupBackend["inspect"] = async (_node, source) => this.#factsOf(source);
+
+  readonly prepareRepository = async ({ repository, login }: RepositorySettings): Promise<void> => {
+    this.#open();
+    this.opened.push({ repository, login });
+  };
+
+  readonly snapshotsOf = async (volume: string): Promise<readonly Snapshot[]> => {
+    this.#open();
+    return this.#snapshots.flatMap(({ label, ...snapshot }) => (label === volume ? snapshot : []));
+  };
+
+  /** Carries out the requested run, if there is one. */
+  readonly work = (): void => {
+    const backup = clusterBackupOf(this.#model.state);
+    if (backup?.run === undefined) return;
+    if (this.error === undefined) this.writeIndex();
+    const result = this.error === undefined ? {} : { failure: this.error };
+    this.#apply(finishRun({ id: backup.run.id, repository: backup.repository }, result, this.#model.nowMs));
+  };
+
+  /** Saves all stacks and images, and leaves the state as an index has it. */
+  writeIndex(): void {
+    const { state } = this.#model;
+    const backup = clusterBackupOf(state);
+    if (backup?.run === undefined) throw new Error("no run was requested");
+    const ref = { id: backup.run.id, repository: backup.repository };
+    for (const [stack, data] of dataByStack(state, backup)) {
+      const plan = planStack(this.#model.world(), stack, data, false);
+      const failure = this.failures.get(stack);
+      const result =
+        plan.kind === "proceed" && failure === undefined
+          ? { entry: this.#save(backup, plan) }
+          : { failure: failure ?? (plan.kind === "proceed" ? "" : plan.reason) };
+      this.#apply(recordStack(ref, stack, result));
+    }
+    const images = imagesToSave(state, clusterBackupOf(state) ?? backup).map(({ reference, config }) => ({
+      reference,
+      snapshot: this.#store(reference, config.sizeBytes),
+    }));
+    this.#apply(prepareIndex(ref, images, new Set(this.#snapshots.map(({ id }) => id))));
+  }
+
+  #save(backup: ClusterBackup, { stack, versions, data }: StackPlan): StackEntry {
+    const { large = [], small = [] } = Object.groupBy(data, (one) =>
+      isTooLarge(backup, one, this.#factsOf(one.source)) ? "large" : "small",
+    );
+    const saved = small.map(({ kind, name, node, source }): SavedData => {
+      const bytes = this.#factsOf(source).diskBytes;
+      const held = heldAfter(findSaved(backup, { kind, name, node }), bytes, backup.run?.isForced === true);
+      return { kind, name, node, bytes, diskBytes: bytes, snapshot: this.#store(name, bytes), ...(held && { held }) };
+    });
+    const largeFolders = large.map(({ kind, name, node }) => ({
+      kind,
+      name,
+      node,
+      diskBytes: this.#factsOf(name).diskBytes,
+    }));
+    const warning = this.warnings.get(stack);
+    return { atMs: this.#model.nowMs, versions, data: saved, largeFolders, ...(warning && { warnings: [warning] }) };
+  }
+
+  #factsOf(source: string): { readonly kind: "folder"; readonly diskBytes: number; readonly isEmpty: boolean } {
+    const diskBytes = this.bytes.get(source) ?? DEFAULT_BYTES;
+    return { kind: "folder", diskBytes, isEmpty: diskBytes === 0 };
+  }
+
+  #store(label: string, bytes: number): string {
+    const id = `cc${String(this.#snapshots.length + 1).padStart(6, "0")}`;
+    this.#snapshots.push({ id, atMs: this.#model.nowMs, bytes, label });
+    return id;
+  }
+
+  #open(): void {
+    if (this.error !== undefined) throw new DavitError("unavailable", this.error);
+  }
+
+  #apply(update: Update): void {
+    applyChanges(this.#model.state, update(this.#model.state).changes);
+  }
+}

@@ -1,0 +1,59 @@
+// Causes the problems of the backups of the whole cluster and of a rebuild, and runs their remedies.
+
+import { expect, test } from "vitest";
+import { isSettledOtherwise, recordItem } from "#core/restore/rebuild/steps.ts";
+import { serve } from "#test/api/serving.ts";
+import { BackedUpCluster, on } from "#test/fakes/backed-up-cluster.ts";
+import { expectRemedyEnds, problemOf } from "./owner.ts";
+
+const HOSTS = { n1: "h1", n2: "h1" };
+
+function shop(): BackedUpCluster {
+  return new BackedUpCluster().compose("shop", { db: on("n1", "db:/db"), web: on("n2", "/srv/files:/files") });
+}
+
+test.each(["failures", "warnings"] as const)("a new backup ends the %s of a stack's last one", async (list) => {
+  const model = shop();
+  model.repository[list].set("shop", "the cause");
+  const serving = await serve({ model: model.backUp() });
+  model.repository[list].clear();
+  model.nowMs += 1_000;
+  const kind = list === "failures" ? "backup_failed" : "backup_degraded";
+  await expectRemedyEnds(serving, kind, { work: model.repository.work });
+});
+
+test("a new backup ends the problem of a run that has not ended for a day", async () => {
+  const model = shop();
+  model.setBackup();
+  const serving = await serve({ model });
+  await serving.client("POST /v1/cluster-backup/runs", { body: {} });
+  model.nowMs += 86_400_000;
+  await expectRemedyEnds(serving, "backup_overdue", { work: model.repository.work });
+});
+
+test("the remedy of a rehearsal makes it the real cluster", async () => {
+  const serving = await serve({ model: shop().loseAllHosts().moveTo(HOSTS, false).restoreAllBut() });
+  await expectRemedyEnds(serving, "rebuild_incomplete", { choice: "--dismiss" });
+});
+
+test("the remedy for a folder that has other files starts its service with them", async () => {
+  const model = shop().loseAllHosts().moveTo(HOSTS).restoreAllBut("/srv/files");
+  model.apply(recordItem(model.item("/srv/files"), { state: "occupied", reason: "it has files" }));
+  const output = await expectRemedyEnds(await serve({ model }), "rebuild_incomplete");
+  expect([output, model.nodesOf("shop_web")]).toEqual([expect.stringContaining("/srv/files of n2"), ["h1"]]);
+});
+
+test("the remedy for a volume that is not in the backup starts its service empty", async () => {
+  const model = new BackedUpCluster().compose("shop", { db: on("n1", "db:/db") });
+  model.repository.failures.set("shop", "no space");
+  model.loseAllHosts().moveTo(HOSTS).restoreAllBut();
+  const serving = await serve({ model });
+  expect((await problemOf(serving, "rebuild_incomplete")).reason).toContain("it is not in the backup");
+  // The rebuild's controller does this.
+  const work = (): void => {
+    const item = model.item("shop_db");
+    if (isSettledOtherwise(model.state, item)) model.apply(recordItem(item, { state: "restored" }));
+  };
+  await expectRemedyEnds(serving, "rebuild_incomplete", { choice: "forget", answers: ["y"], work });
+  expect(model.nodesOf("shop_db")).toEqual(["h1"]);
+});
