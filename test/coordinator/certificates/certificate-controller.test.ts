@@ -4,12 +4,14 @@ import { expect, onTestFinished, test } from "vitest";
 import { CommitQueue } from "#coordinator/base/commit-queue.ts";
 import { CertificateController } from "#coordinator/certificates/certificate-controller.ts";
 import { renewCertificate, validateCertificateReferences } from "#core/commands/network/certificates.ts";
+import { clusterOf, putCluster } from "#core/facts/nodes/nodes.ts";
 import { emptyState } from "#core/model/world.ts";
 import { buildCertificateSection } from "#core/routes/ingress-routes.ts";
 import { type CertificateIssuer, IssueRefusedError, type IssueRequest } from "#ports/certificate-issuer.ts";
 import type { Store } from "#ports/store.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { initialState } from "#test/fakes/world-model.ts";
 
 const DAY_MS = 86_400_000;
 const HOST = "shop.example.com";
@@ -109,6 +111,21 @@ test("a certificate is renewed within hours when its authority asks for an early
   expect(authority.requests.length).toBeLessThan(10);
   expect(authority.requests[1]).toMatchObject({ host: HOST, replacedCertificatePem: first });
   loop.stop();
+});
+
+test("a rehearsal orders no certificate, until it ends", async () => {
+  const { clock, authority, loop, queue } = start();
+  onTestFinished(() => loop.stop());
+  const setCluster = (fields: object): Promise<unknown> =>
+    queue.commit(() => ({ changes: [putCluster({ ...clusterOf(initialState()), ...fields })], result: undefined }));
+  await clock.advance(0);
+  await setCluster({ rebuild: { backupAtMs: 0, isRehearsal: true, oldNodes: [], items: [], notes: [] } });
+  clock.stepWall(80 * DAY_MS);
+  await clock.advance(DAY_MS);
+  expect(authority.requests).toHaveLength(1);
+  await setCluster({});
+  await clock.advance(DAY_MS);
+  expect(authority.requests).toHaveLength(2);
 });
 
 test("an order that ends while other certificates are being stored is not repeated", async () => {

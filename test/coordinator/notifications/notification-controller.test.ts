@@ -100,6 +100,18 @@ class Notifier {
   }
 }
 
+test("a rehearsal sends neither notifications nor pings, until it ends", async () => {
+  const notifier = new Notifier("ntfy", "ping");
+  const cluster = clusterOf(notifier.model.state);
+  const rebuild = { backupAtMs: 0, isRehearsal: true, oldNodes: [], items: [], notes: [] } as const;
+  notifier.model.state.cluster.set(cluster.id, { ...cluster, rebuild });
+  await notifier.run(10 * MINUTE, serviceDown("web"));
+  expect(notifier.attempts).toEqual([]);
+  notifier.model.state.cluster.set(cluster.id, cluster);
+  await notifier.run(10 * MINUTE, serviceDown("web"));
+  expect(new Set(notifier.delivered.map(({ channel }) => channel))).toEqual(new Set(["ntfy", "ping"]));
+});
+
 describe("problems and their end", () => {
   test("a problem that lasts less than a minute causes no notification, even if the clock is set forward meanwhile", async () => {
     const notifier = new Notifier("ntfy");
