@@ -121,7 +121,7 @@ export type Writes = Readonly<Record<Application, readonly number[]>>;
 function call(address: string, application: Application, query = ""): Promise<Response> {
   return fetch(`${URLS[application].replace("HOST", address)}${query}`, {
     headers: { host: "notes.test" },
-    tls: { rejectUnauthorized: false },
+    tls: { rejectUnauthorized: false, serverName: "notes.test" },
     signal: AbortSignal.timeout(60_000),
     keepalive: false,
   });
