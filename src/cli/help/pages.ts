@@ -10,6 +10,7 @@ import cli from "../../../docs/cli.md" with { type: "text" };
 import commands from "../../../docs/commands.md" with { type: "text" };
 import compose from "../../../docs/compose.md" with { type: "text" };
 import concepts from "../../../docs/concepts.md" with { type: "text" };
+import coordinatorBackups from "../../../docs/coordinator-backups.md" with { type: "text" };
 import dashboard from "../../../docs/dashboard.md" with { type: "text" };
 import dockerCli from "../../../docs/docker-cli.md" with { type: "text" };
 import edge from "../../../docs/edge.md" with { type: "text" };
@@ -58,6 +59,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     commands,
     compose,
     concepts,
+    "coordinator-backups": coordinatorBackups,
     dashboard,
     "docker-cli": dockerCli,
     edge,

@@ -1,5 +1,5 @@
 // Tests restoring a lost coordinator from a backup file or from a node's state backup. Runs every command of
-// docs/backup.md on real hosts and checks that no container restarts.
+// docs/coordinator-backups.md on real hosts and checks that no container restarts.
 
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

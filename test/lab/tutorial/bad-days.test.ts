@@ -45,13 +45,12 @@ beforeAll(async () => {
 
   await davit("init", ...FIRST_HOSTS.map(loginOf), "--yes", "--accept-host-key");
   recoveryKey = await davit("recovery-key");
-  await davit("secret", "create", "backup_key", "../backup_key");
   writeComposeFile({ constraints: ["node.hostname == n3"] });
   await davit("deploy");
   writeComposeFile({ copies: 2 });
   await davit("deploy");
   await sql("CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id");
-  await davit("volume", "backup", "shop_data");
+  await davit("backup", "--to", repository(), "--key-file", "../backup_key", "--yes");
 });
 afterAll(async () => {
   laptop.close();
@@ -95,12 +94,7 @@ function writeComposeFile({ version = "v1", copies = 1, constraints = [] as read
     healthcheck: { test: "psql -h 127.0.0.1 -U postgres -l", interval: "2s", start_period: "1m" },
     "x-davit": { secret_env: { POSTGRES_PASSWORD: "db_password" } },
   };
-  const backup = {
-    repository: repository(),
-    ssh_key: "backup_key",
-    keep: { daily: 7 },
-  };
-  const volumes = { data: { "x-davit": { backup, ...(copies > 1 && { copies, copy_every: "1m" }) } } };
+  const volumes = { data: copies > 1 ? { "x-davit": { copies, copy_every: "1m" } } : {} };
   const secrets = { db_password: { file: "./db_password.txt" } };
   writeFileSync(join(folder(), "compose.yaml"), JSON.stringify({ services: { web, db }, volumes, secrets }));
 }
@@ -120,7 +114,7 @@ function sql(query: string): Promise<string> {
 async function type(commands: string): Promise<string> {
   const { home, agentSocket } = laptop;
   const env = { SSH_AUTH_SOCK: agentSocket, PATH: `${home}/bin:/usr/sbin:/usr/bin:/sbin:/bin` };
-  const answers = { "value of volume_backup_password: ": recoveryKey };
+  const answers = { "Recovery key: ": recoveryKey };
   const { exitCode, output } = await runBlock({ home, cwd: folder(), env, answers }, commands);
   expect(exitCode, `${commands}\n${output}`).toBe(0);
   return output;
@@ -242,9 +236,9 @@ test("without a second copy, the backup brings back the rows that it has", async
   await expectShop(1100);
 });
 
-test("bare hosts and a new laptop get the shop back from its folder, the recovery key and the repository", async () => {
+test("bare hosts and a new laptop get the shop back from the recovery key and the repository", async () => {
   await addRows();
-  await davit("volume", "backup", "shop_data");
+  await davit("backup");
   await lab.destroy(...hostsByNode.values());
   const lost = laptop;
   laptop = await newLaptop();
