@@ -32,6 +32,7 @@ import { measureUpdates } from "./services/updates.ts";
 import { measureWaking } from "./services/waking.ts";
 import { measureWorker } from "./services/worker.ts";
 import { measureBackups } from "./volumes/backups.ts";
+import { measureClusterBackups } from "./volumes/cluster-backups.ts";
 import { measureVolumes } from "./volumes/volumes.ts";
 
 const NODES = 3;
@@ -72,6 +73,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   standby: measureStandby,
   volumes: inCluster(measureVolumes, 2),
   backups: inCluster(measureBackups, 2),
+  "cluster-backups": measureClusterBackups,
   restore: inCluster(measureRestore, 10),
 };
 

@@ -61,6 +61,12 @@ for 3 s. For service addresses and the published port, client and server share o
       "PostgreSQL gets 200 transactions a second, and a checkpoint every 3 s. The disk has no reflinks, and the page cache\nholds all data. First backups include creating the repository on another node.",
   },
   {
+    title: "Backups of the whole cluster",
+    benchmarks: ["cluster-backups"],
+    method:
+      "One host with Docker, and an SFTP server. The data is random, and each service has five volumes. A rebuild ends when\nall services are healthy; by hand, none is started. Both install restic. The first backups are measured once.",
+  },
+  {
     title: "Idle",
     benchmarks: ["memory", "idle", "idle-ten"],
     method:
