@@ -6,7 +6,7 @@ import { entriesOf } from "../../../backups/cluster/entries.ts";
 import { byName } from "../../../base/compare.ts";
 import { describeItem, rebuildOf } from "../../../facts/cluster/rebuild.ts";
 import { mainSiteNodes } from "../../../facts/nodes/sites.ts";
-import { currentRolloutOf, isInProgress } from "../../../facts/services/rollouts.ts";
+import { currentRolloutOf, isInProgress, isPaused } from "../../../facts/services/rollouts.ts";
 import { volumeBlockReason } from "../../../facts/volumes/blocked-volumes.ts";
 import { isDataMissing, pinOf } from "../../../facts/volumes/copies.ts";
 import { transferOf } from "../../../facts/volumes/volume-transfers.ts";
@@ -58,11 +58,14 @@ export function planStack(
   const obstacle = obstacles.find(({ kind }) => kind === "fail") ?? obstacles[0];
   if (obstacle !== undefined) return mayWait ? obstacle : fail(obstacle.reason);
   const services = lastingServices(state).filter((service) => stackOf(service) === stack);
-  const updating = services.find((service) => {
+  const updates = services.flatMap((service) => {
     const rollout = currentRolloutOf(state, service);
-    return stackData.length > 0 && rollout?.fromVersion !== undefined && isInProgress(rollout);
+    const isUpdate = stackData.length > 0 && rollout?.fromVersion !== undefined && isInProgress(rollout);
+    return isUpdate ? { name: service.name, isPaused: isPaused(rollout) } : [];
   });
-  if (updating !== undefined && mayWait) return wait(`${updating.name} is being updated`);
+  // A paused update waits for a user, so it would delay every run.
+  const running = updates.find((update) => !update.isPaused);
+  if (running !== undefined && mayWait) return wait(`${running.name} is being updated`);
   return {
     kind: "proceed",
     stack,
@@ -72,7 +75,7 @@ export function planStack(
       const generation = data.volume && pinOf(state, data.volume.id).lineage?.generation;
       return holder === undefined ? [] : { ...data, holder, generation };
     }),
-    warnings: updating === undefined ? [] : [`${updating.name} was being updated, so a rebuild runs its new version`],
+    warnings: updates.map(({ name }) => `${name} was being updated, so a rebuild may run its old or its new version`),
   };
 }
 
