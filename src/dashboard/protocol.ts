@@ -7,6 +7,7 @@ import type { ErrorCode, ErrorDetail } from "#core/base/errors.ts";
 /** The only JSON routes that the page may call, so that state backups, keys and tokens never reach a browser. */
 export const REQUEST_ROUTES = [
   "GET /v1/version",
+  "GET /v1/status",
   "GET /v1/audit",
   "GET /v1/ingress",
   "GET /v1/usage/history",
@@ -45,6 +46,7 @@ export const REQUEST_ROUTES = [
   "GET /v1/images",
   "GET /v1/image-checks",
   "DELETE /v1/images/{name}",
+  "GET /v1/cluster-backup",
   "GET /v1/volumes/{ref}/snapshots",
   "POST /v1/volumes/{ref}/backup",
   "POST /v1/volumes/{ref}/backup/verify",

@@ -5,8 +5,12 @@ import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
 import { recordRunFailure } from "#core/commands/backups/backup-results.ts";
 import { encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
+import { confinedTo } from "#test/api/confined/set-up.ts";
+import { deploy } from "#test/api/serving.ts";
+import { runDashboard } from "#test/dashboard/serving.ts";
+import { composeStack, on } from "#test/fakes/backed-up-cluster.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
-import { expectText, navigate, submitDialog, terminalOf } from "./chromium.ts";
+import { expectText, navigate, submitDialog, terminalOf, visit } from "./chromium.ts";
 import {
   addResources,
   finishBackup,
@@ -175,6 +179,42 @@ test("a volume restore in the dashboard says what it will replace, uses the chos
   await expectText(main, /The restore is complete.*Old data.*shop_data.replaced-5e6f/);
   await submitDialog(main, "Switch back");
   await expectText(operation, "Putting the new data in place");
+});
+
+test("the overview names the data without a backup, and each stack shows its last run of the cluster's backup", async () => {
+  const { page, main, client, backend } = await openShop();
+  await deploy(client, composeStack("wiki", { app: { ...on("n1", "/srv/wiki:/wiki"), image: "stateful:1" } }));
+  backend.run(10_000);
+  await expectText(
+    main,
+    /without a backup: shop_data, \/srv\/wiki on n1, wiki_app:\/data.*davit backup --to REPOSITORY/,
+  );
+  await navigate(page, "stacks");
+  backend.clusterRepository.failures.set("shop", "no space");
+  await client("PATCH /v1/cluster-backup", { body: { repository: "/mnt/nas" } });
+  await client("POST /v1/cluster-backup/runs", { body: {} });
+  backend.clusterRepository.work();
+  await client("PATCH /v1/cluster-backup", { body: {} });
+  await expectText(page.getByRole("row"), /^wiki.*backed up.*8\.0 KiB/);
+  await page.getByRole("link", { name: "shop", exact: true }).click();
+  await expectText(main, /Last backupbackup failed.*no space/);
+});
+
+test("with a confined token, the list of stacks works without asking for the cluster's backups", async () => {
+  const shop = await openShop();
+  const { ci } = await confinedTo(shop, "ci");
+  await deploy(ci, composeStack("ci", { app: {} }));
+  await shop.client("PATCH /v1/cluster-backup", { body: { repository: "/mnt/nas" } });
+  const { page, faults } = await visit(shop.browser, (await runDashboard({ client: ci })).link());
+  await expectText(page.getByRole("main"), "Services");
+  await navigate(page, "stacks");
+  await expectText(page.getByRole("row"), /^ci/);
+  await navigate(page, "stacks/ci");
+  await expectText(page.getByRole("main"), "Healthy tasks");
+  expect(await page.getByRole("main").innerText()).not.toContain("backup");
+  await page.context().close();
+  const refused = (await shop.client("GET /v1/audit")).filter(({ action }) => action === "getClusterBackup");
+  expect([faults, refused]).toEqual([[], []]);
 });
 
 test("if a volume's node is lost, the dashboard asks for the node to which the backup is restored, and warns if a service may not run there", async () => {

@@ -4,9 +4,10 @@ import type { VNode } from "preact";
 import type { IngressRouteView } from "#contract/network/ingress.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
-import { type Cluster, problemsOf, sortedByName } from "../../model/cluster.ts";
+import { type Cluster, problemsOf } from "../../model/cluster.ts";
 import { displayName, groupServices, stackStatus } from "../../model/stacks.ts";
 import { problemTone, serviceStatus, type Status } from "../../model/status.ts";
+import { DataWithoutBackup } from "../components/cluster-backups.tsx";
 import {
   Badge,
   Bar,
@@ -14,7 +15,6 @@ import {
   Heading,
   href,
   ImageName,
-  Links,
   type PageProps,
   type WithChildren,
   percent,
@@ -28,7 +28,6 @@ import { RouteLinks, useRoutes } from "../components/routes.tsx";
 import { mayDeploy, nowMs, usageStore } from "../data/live.ts";
 
 const INITIAL_CARD_COUNT = 120;
-const MAX_NAMED_VOLUMES = 8;
 const MAX_ROUTES_ON_CARD = 2;
 /** A service's card mentions its last update for this long after the update has completed. */
 const RECENT_UPDATE_MS = 3_600_000;
@@ -43,24 +42,13 @@ export function Overview({ cluster }: PageProps): VNode {
         </span>
       </Heading>
       <Notices cluster={cluster} />
-      <VolumesWithoutBackup cluster={cluster} />
+      <DataWithoutBackup cluster={cluster} />
       <h2>Nodes</h2>
       <NodeCards cluster={cluster} />
       <ServiceCards cluster={cluster}>
         <h2>Services</h2>
       </ServiceCards>
     </>
-  );
-}
-
-function VolumesWithoutBackup({ cluster }: { readonly cluster: Cluster }): VNode | null {
-  const names = sortedByName(cluster.volumes.values()).flatMap(({ name, lacksBackup }) => (lacksBackup ? name : []));
-  if (names.length === 0) return null;
-  return (
-    <p class="dim">
-      Volumes without a backup: <Links page="volumes" names={names.slice(0, MAX_NAMED_VOLUMES)} />
-      {names.length > MAX_NAMED_VOLUMES && ` and ${names.length - MAX_NAMED_VOLUMES} more`}
-    </p>
   );
 }
 

@@ -2,9 +2,11 @@
 
 import type { VNode } from "preact";
 import type { ServiceView } from "#contract/services/services.ts";
+import { stackBackupOf } from "../../model/cluster-backups.ts";
 import { type Cluster, sortedByName } from "../../model/cluster.ts";
 import { groupServices, stackStatus } from "../../model/stacks.ts";
 import { runStatus } from "../../model/status.ts";
+import { BackupDetails, LastBackup, useClusterBackup } from "../components/cluster-backups.tsx";
 import {
   Badge,
   DefinitionList,
@@ -33,6 +35,7 @@ export function Stacks(props: PageProps): VNode {
 
 function StackList({ cluster }: PageProps): VNode {
   const { value: routes = [], failure } = useRoutes(cluster);
+  const backups = useClusterBackup();
   return (
     <>
       <Heading title="Stacks" />
@@ -48,6 +51,11 @@ function StackList({ cluster }: PageProps): VNode {
           Services: ({ services }) => services.filter(({ id }) => !cluster.jobs.has(id)).length,
           "Healthy tasks": ({ services }) => describeHealthyTasks({ cluster, services }),
           Routes: ({ services }) => <RouteLinks routes={routesOf(services, routes)} limit={MAX_ROUTES_IN_TABLE} />,
+          ...(backups?.repository !== undefined && {
+            "Last backup": ({ name }: { readonly name: string }) => (
+              <LastBackup backup={stackBackupOf(backups, name)} />
+            ),
+          }),
           Changed: ({ services }) => (
             <RelativeTime
               at={services
@@ -79,6 +87,7 @@ function StackPage({ cluster, name, tab }: PageProps): VNode {
   const services = sortedByName(cluster.services.values()).filter(({ stack }) => stack === name);
   const { value: allRoutes = [], failure } = useRoutes(cluster);
   const stacks = useQuery("GET /v1/stacks", {}, servicesKey(cluster));
+  const backup = stackBackupOf(useClusterBackup(), name);
   if (services.length === 0) return <NotFound description={`stack ${name}`} />;
   const routes = routesOf(services, allRoutes);
   const expiresAt = stacks.value?.find((stack) => stack.name === name)?.expiresAt;
@@ -96,9 +105,11 @@ function StackPage({ cluster, name, tab }: PageProps): VNode {
           "Healthy tasks": describeHealthyTasks({ cluster, services }),
           Routes: routes.length > 0 && <RouteLinks routes={routes} />,
           Volumes: volumes.length > 0 && <Links page="volumes" names={volumes} />,
+          "Last backup": backup && <LastBackup backup={backup} />,
           "Preview, removed with its volumes": expiresAt && <RelativeTime at={expiresAt} />,
         }}
       />
+      <BackupDetails backup={backup} />
       <Tabs path={["stacks", name]} tabs={["Services", "Deployments"]} tab={tab === "deployments" ? tab : "services"} />
       {tab === "deployments" ? (
         <Deployments stack={name} services={services} />

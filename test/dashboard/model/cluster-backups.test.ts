@@ -1,0 +1,56 @@
+// Tests what the dashboard shows of the backups of the whole cluster.
+
+import { expect, test } from "vitest";
+import type { ClusterBackupView } from "#contract/cluster/backups.ts";
+import { backupAdvice, dataWithoutBackup, stackBackupOf } from "#dashboard/model/cluster-backups.ts";
+
+const AT = "2027-01-01T03:00:00.000Z";
+const DATA = { kind: "volume", name: "db", node: "n1", bytes: 20 } as const;
+
+function summaryOf(changes: object, view: Partial<ClusterBackupView> = {}): ReturnType<typeof stackBackupOf> {
+  const stack = { stack: "shop", at: AT, data: [DATA, DATA], warnings: [], notes: [], ...changes };
+  return stackBackupOf({ repository: "/mnt/nas", stacks: [stack], ...view }, "shop");
+}
+
+test("a stack shows no backup if the cluster has none, or if the coordinator does not tell", () => {
+  expect([stackBackupOf({ stacks: [] }, "shop"), stackBackupOf(undefined, "shop")]).toEqual([undefined, undefined]);
+});
+
+test("a stack shows the time and the size of its last backup, also after a run that has failed", () => {
+  expect(summaryOf({})).toEqual({ status: ["good", "backed up"], at: AT, bytes: 40, details: [] });
+  expect(summaryOf({ notes: ["shrunk"], warnings: ["live"], failure: "no space" })).toEqual({
+    status: ["bad", "backup failed"],
+    at: AT,
+    bytes: 40,
+    details: ["no space", "live", "shrunk"],
+  });
+});
+
+test.each([
+  ["backup failed", {}, { lastRun: { since: AT, at: AT, failure: "no index", warnings: [] } }],
+  ["backed up with a warning", { warnings: ["live"], notes: ["shrunk"] }, {}],
+  ["backed up with a note", { notes: ["shrunk"] }, {}],
+  ["no backup yet", { stack: "other" }, {}],
+  ["backing up", { stack: "other" }, { run: { id: "a", since: AT } }],
+])("a stack's backup can have the state '%s'", (label, changes, view) => {
+  expect(summaryOf(changes, view)?.status[1]).toBe(label);
+});
+
+test("the data without a backup includes host folders and an image's volumes, which link to their service", () => {
+  const place = { path: "/data", service: "shop_db", nodes: ["n1", "n2"] };
+  const hostDataWithoutBackup = (["host_folder", "image_volume"] as const).map((kind) => ({ ...place, kind }));
+  expect(dataWithoutBackup(["shop_files"], { problems: [], controllers: [], hostDataWithoutBackup })).toEqual([
+    { label: "shop_files", page: "volumes", name: "shop_files" },
+    { label: "/data on n1 and n2", page: "services", name: "shop_db" },
+    { label: "shop_db:/data", page: "services", name: "shop_db" },
+  ]);
+  expect(dataWithoutBackup(["shop_files"], undefined)).toHaveLength(1);
+});
+
+test("the advice asks for a repository only if there is none, and says that it takes an admin", () => {
+  expect(backupAdvice({}, false)).toEqual({
+    text: "An admin can back up everything with",
+    command: "davit backup --to REPOSITORY",
+  });
+  expect(backupAdvice({ backup: { repository: "/mnt/nas" } }, true).command).toBe("davit backup --include NAME");
+});
