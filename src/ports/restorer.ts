@@ -57,6 +57,8 @@ export interface Restorer {
    * Throws `invalid_input` if the key is wrong.
    */
   decryptStateBackup(stateBackup: Uint8Array, recoveryKey: string): Uint8Array;
+  /** Returns the password of the cluster's repository. Throws `invalid_input` if the text is no recovery key. */
+  repositoryPassword(recoveryKey: string): string;
   /**
    * Queries the nodes without changing anything yet. Rejects with `conflict` if a coordinator is using the data or the
    * nodes, or if the directory has another cluster's data. Rejects with `out_of_sequence` if the directory's data is

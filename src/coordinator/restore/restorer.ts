@@ -6,13 +6,14 @@ import { mkdirSync, mkdtempSync, readdirSync, rmdirSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { decrypt } from "#auth/encryption.ts";
-import { decryptStateBackup } from "#auth/recovery-key.ts";
+import { decryptStateBackup, parseRecoveryKey, recoveryPassword } from "#auth/recovery-key.ts";
 import { createVerifier } from "#auth/verifier.ts";
 import type { RebuildView } from "#contract/cluster/backups.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId } from "#core/base/ids.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { isEdgeNode, mainSiteNodes } from "#core/facts/nodes/sites.ts";
+import { CLUSTER_FOLDER } from "#core/model/cluster/cluster-backup.ts";
 import type { NodeStateReport } from "#core/model/node-state-report.ts";
 import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { NextRunTime } from "#core/model/services/job.ts";
@@ -80,6 +81,7 @@ export type RestorerInput = {
 export function createRestorer(input: RestorerInput): Restorer {
   return {
     decryptStateBackup: (encrypted, key) => decryptStateBackup(key, encrypted),
+    repositoryPassword: (key) => recoveryPassword(parseRecoveryKey(key), CLUSTER_FOLDER),
     prepare: (request) => prepare(input, request),
     rebuild: (backup, dataDir) => rebuild(input, backup, dataDir),
     prepareStandby: (dataDir, setUp) =>

@@ -8,8 +8,7 @@ import { expect } from "vitest";
 export const SECRET = "only in the cluster";
 
 const SHOP = `import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
-const sql = new Bun.SQL("postgres://postgres@db:5432/app");
-export default {
+const sql = new Bun.SQL("postgres://postgres@db:5432/app"); export default {
   async fetch(request) {
     const id = new URL(request.url).searchParams.get("id");
     if (id === null) {
@@ -26,8 +25,7 @@ const sqliteProgram = (database: string, folder?: string) => `import { Database 
 import { readdirSync, writeFileSync } from "node:fs";
 const db = new Database(${JSON.stringify(database)});
 const folder = ${JSON.stringify(folder)};
-db.run("PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS pages (id INTEGER)");
-export default {
+db.run("PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS pages (id INTEGER)"); export default {
   fetch(request) {
     const id = new URL(request.url).searchParams.get("id");
     if (id === null) {

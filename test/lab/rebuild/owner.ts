@@ -65,7 +65,7 @@ export class Owner {
   /** Returns what the three deployments say. */
   async deploy(flags: readonly string[] = []): Promise<string> {
     const { lab, laptop } = this;
-    const [host = "", bin = ""] = [this.hosts[0], join(laptop.home, "bin")];
+    const [host, bin] = [this.hosts[0] ?? "", join(laptop.home, "bin")];
     writeProjects(laptop.home, this.#images);
     mkdirSync(bin, { recursive: true });
     copyFileSync(lab.pathOf(host, "/usr/bin/docker"), join(bin, "docker"));

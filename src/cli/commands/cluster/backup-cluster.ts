@@ -172,7 +172,7 @@ function printOutcome(context: CliContext, { repository, lastRun, stacks }: Clus
   if (failed.length > 0)
     throw new DavitError(
       "unavailable",
-      `the backup lacks the present data of ${failed.map(({ stack }) => stack).join(", ")}`,
+      `the backup lacks the current data of ${failed.map(({ stack }) => stack).join(", ")}`,
       {
         details: failed.map(({ stack, at, failure = "" }) => ({
           where: stack,

@@ -1,7 +1,6 @@
 // Fetches the newest backup of a cluster onto the first host of `davit init --from`, and makes it that coordinator's
 // state. The host runs restic, because this machine may have neither restic nor a way to the repository.
 
-import { parseRecoveryKey, recoveryPassword } from "#auth/recovery-key.ts";
 import type { RebuildView, RepositoryLogin } from "#contract/cluster/backups.ts";
 import { loginVariables } from "#core/backups/cluster/login.ts";
 import { INDEX_LABEL } from "#core/backups/cluster/repository.ts";
@@ -24,9 +23,11 @@ const TIMEOUT_MS = 900_000;
 export type BackupSource = { readonly repository: string; readonly login: RepositoryLogin };
 export type FetchedBackup = { readonly recoveryKey: string; readonly view: RebuildView };
 
-export async function readRecoveryKey(context: CliContext): Promise<string> {
+type Keys = { readonly recoveryKey: string; readonly password: string };
+
+export async function readRecoveryKey(context: CliContext): Promise<Keys> {
   const key = context.env["DAVIT_RECOVERY_KEY"] ?? (await context.prompt("Recovery key: ", { hidden: true }));
-  if (key !== undefined) return parseRecoveryKey(key);
+  if (key !== undefined) return { recoveryKey: key, password: (await context.restorer()).repositoryPassword(key) };
   throw new DavitError("invalid_input", "cannot ask for the recovery key: there is no terminal", {
     hint: "set DAVIT_RECOVERY_KEY",
   });
@@ -37,14 +38,14 @@ export async function fetchBackup(
   context: CliContext,
   host: OpenHost,
   { repository, login }: BackupSource,
-  recoveryKey: string,
+  { recoveryKey, password }: Keys,
 ): Promise<FetchedBackup> {
   const { shell, target } = host;
   const place = parseRepository(repository);
   invariant(place !== undefined, "the repository has been checked");
   printInfo(context, `${target}  reading the backup …`);
   await installRestic(shell, target, true);
-  const secrets = { ...loginVariables(login), RESTIC_PASSWORD: btoa(recoveryPassword(recoveryKey, CLUSTER_FOLDER)) };
+  const secrets = { ...loginVariables(login), RESTIC_PASSWORD: btoa(password) };
   const access = { volumeId: "index", label: INDEX_LABEL, location: locationIn(place, CLUSTER_FOLDER, true), secrets };
   const stdin = JSON.stringify({ access, file: INDEX_FILE });
   const { exitCode, stderr } = await shell.exec([AGENT_BINARY, "index-helper"], {

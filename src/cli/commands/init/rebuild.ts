@@ -71,9 +71,9 @@ export async function prepareRebuild(
 ): Promise<PreparedRebuild> {
   const { primary, cluster } = plan;
   const fetch = async (): Promise<FetchedBackup> => {
-    const recoveryKey = await readRecoveryKey(context);
+    const keys = await readRecoveryKey(context);
     await uploadBinary(context, primary, flags.verbose);
-    return await fetchBackup(context, primary, source, recoveryKey);
+    return await fetchBackup(context, primary, source, keys);
   };
   const backup = cluster?.rebuild === undefined ? await fetch() : undefined;
   const view = backup?.view ?? cluster?.rebuild;

@@ -1,7 +1,7 @@
 // Defines the setting that backs up the whole cluster, with the results of its runs. A run saves the stacks one after
 // the other, and ends with an index: the coordinator's state, which has this record. Data only.
 
-import type { VersionRef } from "../deployment.ts";
+import type { ServiceId } from "../../base/ids.ts";
 import type { JobSchedule } from "../services/job.ts";
 import type { BackupConsistency, NextScheduledRun } from "../volumes/volume-backup.ts";
 
@@ -35,7 +35,7 @@ export type SavedData = DataName & {
 export type StackEntry = {
   readonly atMs: number;
   /** The versions that ran on the data. */
-  readonly versions: readonly VersionRef[];
+  readonly versions: readonly { readonly id: ServiceId; readonly version: number }[];
   readonly data: readonly SavedData[];
   /** The folders that were left out for their size. */
   readonly largeFolders?: readonly (DataName & { readonly diskBytes: number })[];
