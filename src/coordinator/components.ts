@@ -190,7 +190,7 @@ export function createComponents(input: ComponentsInput) {
   const isActingPrimary = (): boolean => input.pair.member.isActing;
   const certificates = createCertificateController({ ...input, ...adapters, context, coordinator, isActingPrimary });
   const recovery = createRecovery({ ...hostOperations, context, key: recoveryKey.text, coordinator, createBackup });
-  const clusterBackups = createBackupsOfCluster(input, context, hostOperations, recovery);
+  const backups = createBackupsOfCluster(input, context, hostOperations, recovery);
   const auditStorage = { store, epoch: epoch.epoch };
   const auditLog = new AuditLogController(context, auditStorage);
   const fetchCounters = (node: Node): Promise<unknown> => hostOperations.calls.usage(node);
@@ -199,17 +199,9 @@ export function createComponents(input: ComponentsInput) {
   const { storage, notifications, problemLog } = createMonitoring(input, context, () => backend);
   const dashboard = new DashboardTunnelController(context, { agents: hostOperations.calls, server: input.dashboard });
   const defaultManager = new DefaultManagerController(context, THIS_MACHINE.nodeId);
-  const hostControllers = [
-    dashboard,
-    defaultManager,
-    ...hostOperations.controllers,
-    recovery.controller,
-    ...clusterBackups.controllers,
-  ];
-  const runner = new ControllerRunner(
-    [...controllers, auditLog, usage, autoscale, storage, certificates, ...hostControllers, problemLog, notifications],
-    adapters.log,
-  );
+  const onHosts = [dashboard, defaultManager, ...hostOperations.controllers, recovery.controller];
+  const first = [...controllers, auditLog, usage, autoscale, storage, certificates, ...onHosts];
+  const runner = new ControllerRunner([...first, ...backups.controllers, problemLog, notifications], adapters.log);
   const backend: Backend = createBackend({
     ...shared,
     ...auditStorage,
@@ -226,7 +218,7 @@ export function createComponents(input: ComponentsInput) {
     auditLog,
     backup: createBackup,
     recovery: recovery.view,
-    clusterBackups: clusterBackups.backend,
+    clusterBackups: backups.backend,
     controllers: () => runner.statuses(),
     dashboardStatusOf: (id) => dashboard.statusOf(id),
     ownNodeId: THIS_MACHINE.nodeId,

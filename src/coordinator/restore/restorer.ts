@@ -147,7 +147,12 @@ async function rebuild(
   const folder = dataDir ?? mkdtempSync(join(tmpdir(), "davit-rebuild-"));
   try {
     const { store } = await input.files.open(unpack(folder, backup));
-    const view = await saveRebuild(input, store, backup).finally(() => store.close());
+    let view: RebuildView;
+    try {
+      view = await saveRebuild(input, store, backup);
+    } finally {
+      await store.close();
+    }
     if (dataDir !== undefined) await replaceData(input, dataDir);
     return view;
   } finally {

@@ -89,13 +89,8 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
         return await runCommand(request, "volume.restore", ref, (id) =>
           prepareRestore(backend, restoreVolume, { ...input, ref: id, source }),
         );
-      const { result } = await mutate(
-        deps,
-        request.actor,
-        "volume.restore",
-        await prepareRestore(backend, restoreNewVolume, { ...input, ref, source }),
-        ref,
-      );
+      const command = await prepareRestore(backend, restoreNewVolume, { ...input, ref, source });
+      const { result } = await mutate(deps, request.actor, "volume.restore", command, ref);
       return volumeBackupView(backend.world().state, result) ?? {};
     },
     "POST /v1/stacks/{name}/earlier-backups": ({ params, body, actor }) =>

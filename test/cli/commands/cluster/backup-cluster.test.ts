@@ -109,7 +109,7 @@ test("the exit code is not 0 if a stack fails, if the repository does, or if the
   };
   model.repository.failures.set("wiki", "no space");
   for (const line of ["backup", "backup --json"])
-    expect(await failureOf(line)).toMatch(/lacks the present data of wiki.*no space; its backup of \S+ stays/s);
+    expect(await failureOf(line)).toMatch(/lacks the current data of wiki.*no space; its backup of \S+ stays/s);
   model.repository.error = "no answer";
   expect(await failureOf("backup")).toContain("the cluster is not backed up: no answer");
   expect(await failureOf("backup", {}, () => void model.apply(endBackups()))).toContain("was cancelled");
