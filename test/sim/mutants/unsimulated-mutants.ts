@@ -55,8 +55,8 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a restore fills the holes of sparse files",
-    in: "restoreInto",
-    find: 'supportsSparseFiles ? ["--sparse"] : []',
+    in: "sparseFlagsOf",
+    find: '["--sparse"]',
     replace: "[]",
     test: {
       file: "test/coordinator/volumes/clients/restic-restore.test.ts",
