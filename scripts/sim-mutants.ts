@@ -1,7 +1,7 @@
 // Runs the simulator with each mutant (a deliberate bug) and prints the invariant and seed that caught it. For code that
 // is not simulated it runs the mutant's unit test. Exits with 1 if a mutant survives, or if a simulation hangs or
 // crashes. Usage: npm run sim:mutants [-- --seeds N] [--workers N] [--only PART_OF_NAME] [--volumes] [--pair]
-// [--sites] [--stacks]
+// [--sites] [--stacks] [--backups]
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -29,6 +29,7 @@ const { values } = parseArgs({
     volumes: { type: "boolean", default: false },
     pair: { type: "boolean", default: false },
     sites: { type: "boolean", default: false },
+    backups: { type: "boolean", default: false },
     stacks: { type: "boolean", default: false },
   },
 });
@@ -45,7 +46,7 @@ async function run(mutant: Mutant): Promise<Verdict> {
 /** Most seeds go to the quickest runs with the mutant's triggers, and some to unrestricted ones. */
 function searchesFor(mutant: Mutant): readonly Search[] {
   const kind = kindFlags(mutant);
-  if (mutant.isAboutStacks === true) return [{ flags: kind, share: 1 }];
+  if (mutant.isAboutStacks === true || mutant.isAboutBackups === true) return [{ flags: kind, share: 1 }];
   const restricted = [
     ...kind,
     ...(mutant.faults === undefined ? [] : ["--faults", mutant.faults.join(",")]),
@@ -83,7 +84,8 @@ async function runUnitTest(name: string, { file, title }: NonNullable<Mutant["te
 }
 
 /** Returns the flags that select the simulation which runs the mutant's code. */
-function kindFlags({ actions, isAboutPair, isAboutSites, isAboutStacks }: Mutant): readonly string[] {
+function kindFlags({ actions, isAboutPair, isAboutSites, isAboutStacks, isAboutBackups }: Mutant): readonly string[] {
+  if (isAboutBackups === true) return ["--backups"];
   if (isAboutStacks === true) return ["--stacks"];
   if (isAboutSites === true) return ["--sites"];
   if (isAboutPair === true) return ["--pair"];
@@ -145,11 +147,12 @@ async function watchProgress(child: {
 async function main(): Promise<number> {
   const startedMs = performance.now();
   const chosen = MUTANTS.filter(
-    ({ name, actions, test, isAboutPair, isAboutSites, isAboutStacks }) =>
+    ({ name, actions, test, isAboutPair, isAboutSites, isAboutStacks, isAboutBackups }) =>
       values.only.some((part) => name.includes(part)) &&
       (!values.volumes || (actions ?? test) !== undefined) &&
       (!values.sites || isAboutSites === true) &&
       (!values.stacks || isAboutStacks === true) &&
+      (!values.backups || isAboutBackups === true) &&
       (!values.pair || isAboutPair === true),
   );
   const waiting = [...chosen];

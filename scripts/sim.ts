@@ -3,10 +3,11 @@
 // the first seed. Usage: npm run sim
 // -- [--seeds N] [--seed SEED|new] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N]
 // [--commands a,b] [--services TRAIT] [--stop] [--invariant NAME] [--progress] [--pair] [--sites]
-// [--stacks] [--volumes [--actions a,b]]
+// [--stacks] [--backups] [--volumes [--actions a,b]]
 
 import { randomInt } from "node:crypto";
 import { parseArgs } from "node:util";
+import { BACKUP_FAULT_NAMES } from "#test/sim/backups/backed-up-cluster.ts";
 import { runSeed, type RunOptions } from "#test/sim/run-seed.ts";
 import { SITE_FAULTS } from "#test/sim/sites/site-workload.ts";
 import {
@@ -53,6 +54,7 @@ const { values } = parseArgs({
     pair: { type: "boolean", default: false },
     sites: { type: "boolean", default: false },
     stacks: { type: "boolean", default: false },
+    backups: { type: "boolean", default: false },
     stop: { type: "boolean", default: false },
     trace: { type: "boolean", default: false },
     json: { type: "boolean", default: false },
@@ -62,14 +64,15 @@ const { values } = parseArgs({
 
 if (values.seed === "new") values.seed = String(randomInt(1_000_000, 2_000_000_000));
 
-const MODES = (["pair", "sites", "stacks", "volumes"] as const).filter((name) => values[name]);
+const MODES = (["pair", "sites", "stacks", "backups", "volumes"] as const).filter((name) => values[name]);
 if (MODES.length > 1) {
-  console.error("sim: use only one of --pair, --sites, --stacks and --volumes");
+  console.error("sim: use only one of --pair, --sites, --stacks, --backups and --volumes");
   process.exit(2);
 }
-const FAULT_NAMES = [...FAULTS, ...(values.pair ? PAIR_FAULTS : []), ...(values.sites ? SITE_FAULTS : [])].map(
-  ({ name }) => name,
-);
+const FAULT_NAMES = [
+  ...[...FAULTS, ...(values.pair ? PAIR_FAULTS : []), ...(values.sites ? SITE_FAULTS : [])].map(({ name }) => name),
+  ...(values.backups ? BACKUP_FAULT_NAMES : []),
+];
 const UNREAD = (values.volumes ? (["jobs", "commands", "services"] as const) : (["actions"] as const)).find(
   (name) => values[name] !== undefined,
 );
@@ -77,12 +80,15 @@ if (UNREAD !== undefined) {
   console.error(`sim: --${UNREAD} ${values.volumes ? "does not work with" : "needs"} --volumes`);
   process.exit(2);
 }
-const UNUSED = values.stacks && (["jobs", "commands", "services"] as const).find((name) => values[name] !== undefined);
+const UNUSED =
+  (values.stacks || values.backups) &&
+  (["jobs", "commands", "services"] as const).find((name) => values[name] !== undefined);
 if (UNUSED) {
-  console.error(`sim: --${UNUSED} does not work with --stacks`);
+  console.error(`sim: --${UNUSED} does not work with --${MODES[0]}`);
   process.exit(2);
 }
 const KIND = MODES[0] ?? "general";
+const IS_ABOUT_DATA = values.volumes || values.backups;
 const MODE_FLAG = MODES.map((name) => `--${name} `).join("");
 
 function integerOption(name: "seeds" | "seed" | "storm" | "nodes" | "jobs" | "workers", least: number): number {
@@ -99,6 +105,7 @@ function optionsOf(seed: number): RunOptions {
     isAboutVolumes: values.volumes,
     hasStandby: values.pair,
     hasSites: values.sites,
+    isAboutBackups: values.backups,
     isAboutStacks: values.stacks,
     ...(values.invariant === undefined ? {} : { invariant: values.invariant }),
     ...(values.storm === undefined ? {} : { stormMs: integerOption("storm", 1) * 1_000 }),
@@ -199,7 +206,7 @@ async function main(): Promise<number> {
     const seconds = (performance.now() - startedMs) / 1_000;
     for (const found of sweep.violations) console.log(`${renderViolation(found, MODE_FLAG)}\n`);
     const commands = [...sweep.matrix].map(([command, hits]) => `${command} ${hits}`).sort();
-    console.log(values.volumes ? `accepted commands and events: ${commands.join(", ")}` : renderMatrix(sweep.matrix));
+    console.log(IS_ABOUT_DATA ? `accepted commands and events: ${commands.join(", ")}` : renderMatrix(sweep.matrix));
     console.log(`\n${renderUses(sweep, KIND)}`);
     const speed = Math.round(sweep.simulatedMs / 1_000 / seconds);
     console.log(
@@ -207,7 +214,7 @@ async function main(): Promise<number> {
         `${speed} × real time; ${sweep.violations.length} violations`,
     );
     const { handovers, fences, frozen } = sweep.leased;
-    if (!values.volumes)
+    if (!IS_ABOUT_DATA)
       console.log(
         `tasks that must never run twice: ${handovers} went to another host, ${fences} were ended by a fence; ` +
           `${frozen} ran twice while a machine stood still`,

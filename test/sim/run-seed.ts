@@ -1,6 +1,7 @@
 // Runs one simulation from a seed. A cluster of random size gets user actions and random faults for a while, and must
 // then reach a steady state without faults. All invariant checks observe the run.
 
+import { runBackupSeed } from "./backups/run-seed.ts";
 import { AtMostOneChecks } from "./checks/at-most-one.ts";
 import { DeadlineCheck } from "./checks/deadline-check.ts";
 import { EngineChecks, FOREIGN_CONTAINER } from "./checks/engine-checks.ts";
@@ -67,6 +68,8 @@ export type RunOptions = {
   readonly services?: ServiceTrait;
   /** Runs the simulation of volumes instead. */
   readonly isAboutVolumes?: boolean;
+  /** Runs the simulation of the cluster's backups and its rebuild instead. */
+  readonly isAboutBackups?: boolean;
   /** Gives the coordinator a standby, and adds the faults and checks of a pair. */
   readonly hasStandby?: boolean;
   /** Adds edge nodes in two sites, with their faults, commands and checks. `nodes` then counts the main site. */
@@ -104,6 +107,7 @@ export type RunResult = {
 /** Runs one seed. The same options always give the same events and result. */
 export function runSeed(options: RunOptions): RunResult {
   if (options.isAboutVolumes === true) return runVolumeSeed(options);
+  if (options.isAboutBackups === true) return runBackupSeed(options);
   const run = new Run(options);
   run.runWithFaults(options.stormMs ?? (options.hasSites === true ? SITES_FAULT_PHASE_MS : FAULT_PHASE_MS));
   run.runRecovery();

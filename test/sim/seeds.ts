@@ -16,7 +16,7 @@ export function seedBlocks(first: number, last: number): readonly (readonly [num
 export function violationsOf(
   first: number,
   last: number,
-  mode?: "volumes" | "pair" | "sites" | "stacks",
+  mode?: "volumes" | "pair" | "sites" | "stacks" | "backups",
 ): readonly string[] {
   const found: string[] = [];
   for (let seed = first; seed <= last; seed++) {
@@ -25,6 +25,7 @@ export function violationsOf(
       isAboutVolumes: mode === "volumes",
       hasStandby: mode === "pair",
       hasSites: mode === "sites",
+      isAboutBackups: mode === "backups",
       isAboutStacks: mode === "stacks",
     });
     if (violation === undefined) continue;

@@ -130,6 +130,22 @@ export const CHECKS = {
     "D8 advice",
     "D9 waiting move",
   ],
+  backups: [
+    "B1 index",
+    "B1 index after a removal",
+    "B2 newest index",
+    "B2 writes",
+    "B3 failed stack",
+    "B4 moment across nodes",
+    "B4 moment on one node",
+    "B4 versions",
+    "B5 placed",
+    "B5 started",
+    "B6 version",
+    "B7 rehearsal",
+    "B8 backup",
+    "B8 rebuild",
+  ],
 } as const;
 
 /** The cases in which davit does not promise an invariant. */
@@ -166,6 +182,8 @@ export const EXEMPTIONS = [
   "D2 nobody to ask",
   "D2 task older than a choice",
   "D3 deleted in the container",
+  "B4 entry with a warning",
+  "B6 failed update",
   "P4 nodes obey old data",
   "R1 added data without consent",
   "R1 failed or rejected version",

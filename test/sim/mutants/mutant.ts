@@ -34,4 +34,6 @@ export type Mutant = Catcher & {
   readonly isAboutSites?: true;
   /** The bug needs the releases of a whole stack. */
   readonly isAboutStacks?: true;
+  /** The bug needs the backups of the whole cluster, or a rebuild. */
+  readonly isAboutBackups?: true;
 };

@@ -3,6 +3,7 @@
 // error, so that none is lost silently.
 
 import { AT_MOST_ONE_MUTANTS } from "./at-most-one-mutants.ts";
+import { BACKUP_MUTANTS } from "./backup-mutants.ts";
 import { JOB_MUTANTS } from "./job-mutants.ts";
 import { MOVE_MUTANTS } from "./move-mutants.ts";
 import type { Mutant } from "./mutant.ts";
@@ -435,4 +436,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...PAIR_MUTANTS,
   ...SITE_MUTANTS,
   ...STACK_MUTANTS,
+  ...BACKUP_MUTANTS,
 ];

@@ -6,7 +6,7 @@ import type { Mutant } from "./mutant.ts";
 
 /** Matches a top-level declaration. oxfmt starts these in the first column. */
 const DECLARATION = /^(?:export )?(?:abstract )?(?:async )?(?:function\*?|const|class|type) (\w+)/;
-const MEMBER = /^ {2}(?:(?:static|async|readonly|get|set) )*\*?(#?\w+)(?:<[^(]*>)?[(:;=]/;
+const MEMBER = /^ {2}(?:(?:protected|override|static|async|readonly|get|set) )*\*?(#?\w+)(?:<[^(]*>)?[(:;=]/;
 
 /** A range of a file's text, from one declaration to the next. */
 type DeclarationRange = { readonly name: string; readonly path: string; readonly from: number; to: number };

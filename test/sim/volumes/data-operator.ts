@@ -19,13 +19,14 @@ import { volumeReplicaOf } from "#core/facts/volumes/volume-replicas.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
-import type { State, World } from "#core/model/world.ts";
+import type { State } from "#core/model/world.ts";
 import { volumesToSwitch } from "#core/volumes/volume-groups.ts";
 import { allLists, listsOf } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import type { ViolationRecorder } from "../checks/violation.ts";
 import type { StoreFile } from "../fakes/sim-store.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
+import { CommandRunner } from "../workload/command-runner.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
 import type { DataChecks } from "./data-checks.ts";
@@ -80,9 +81,7 @@ const MAX_EMPTIED_VOLUMES = 3;
 
 type Action = (volume: Volume, host: Host) => unknown;
 
-export class DataOperator {
-  /** How often davit accepted each kind of command. */
-  readonly accepted = new Map<string, number>();
+export class DataOperator extends CommandRunner {
   readonly #input: DataOperatorInput;
   readonly #chance: SeededRandom;
   readonly #backups: StoreFile[] = [];
@@ -91,6 +90,7 @@ export class DataOperator {
   #emptiedCount = 0;
 
   constructor(input: DataOperatorInput) {
+    super(input.cluster, input.findings);
     this.#input = input;
     this.#chance = input.cluster.simulation.chance.fork("data operator");
     const byName: Readonly<Record<ActionName, Action>> = {
@@ -154,33 +154,6 @@ export class DataOperator {
       if (services.some((service) => service.stack === stack.name))
         void this.run(`deploy ${stack.name}`, deployStack(stack));
   }
-
-  /** `onAccepted` runs just before the change is submitted. Resolves with false if davit refuses the command. */
-  async run(what: string, command: Command<unknown>, onAccepted?: (state: State) => void): Promise<boolean> {
-    const { machine, simulation } = this.#input.cluster;
-    try {
-      await machine.command((state, context) => {
-        const outcome = command(state, context);
-        if (outcome.changes.length === 0) return outcome;
-        simulation.journal.write("user", what);
-        const [kind = ""] = what.split(" ");
-        this.accepted.set(kind, (this.accepted.get(kind) ?? 0) + 1);
-        onAccepted?.(state);
-        return outcome;
-      });
-      return true;
-    } catch (error) {
-      if (error instanceof DavitError) simulation.journal.write("user", `${what}: refused: ${error.message}`);
-      else this.#input.findings.report("broken", `${what}: ${error instanceof Error ? error.stack : String(error)}`);
-      return false;
-    }
-  }
-
-  readonly worldOf = (state: State): World => {
-    const { running } = this.#input.cluster;
-    if (running === undefined) throw new DavitError("unavailable", "no coordinator answers");
-    return running.coordinator.context.worldOf(state);
-  };
 
   readonly #isConnected = (id: NodeId): boolean => this.#input.cluster.running?.coordinator.isReady(id) === true;
 

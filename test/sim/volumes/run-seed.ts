@@ -3,6 +3,8 @@
 
 import { volumeView } from "#api/views/volumes/volume-views.ts";
 import { commandContextFactory } from "#coordinator/base/command-context.ts";
+import type { ClusterBackupInput } from "#coordinator/cluster-backups/cluster-backup-controller.ts";
+import type { Controller, ControllerContext } from "#coordinator/controllers/controller.ts";
 import { createVolumeControllers } from "#coordinator/volumes/volume-controllers.ts";
 import { mountsVolume } from "#core/facts/volumes/volume-users.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
@@ -13,6 +15,7 @@ import { reportLoggedBugs } from "../checks/logged-bugs.ts";
 import { ViolationRecorder } from "../checks/violation.ts";
 import { nextRunTime } from "../fakes/calendar.ts";
 import { simHasher } from "../fakes/trust.ts";
+import type { Lifetime } from "../kernel/scheduler.ts";
 import { SeededRandom } from "../kernel/seeded-random.ts";
 import type { RunOptions, RunResult } from "../run-seed.ts";
 import { FaultInjector, FAULTS } from "../workload/faults.ts";
@@ -34,7 +37,7 @@ const RECOVERY_STEP_MS = 10_000;
 const COORDINATOR_OUTAGE_MS = 120_000;
 const CHECK_INTERVAL_MS = 5_000;
 /** The faults that can interrupt work on data. The other simulation covers the rest. */
-const DATA_FAULTS =
+export const DATA_FAULTS =
   /^(node (cut|isolated)|coordinator (isolated|killed|stopped|paused|loses)|agent (killed|restarted|paused)|host (loses|shut)|engine (restarted|away)|container (dies|removed)|coordinator's disk|wall clock)/;
 
 export const BACKUP = {
@@ -69,30 +72,38 @@ function randomStack(name: string, chance: SeededRandom): StackSpec {
   return { ...stack, volumes: stack.volumes.map((volume) => ({ ...volume, ...settings })) };
 }
 
+/** Creates controllers that share their slots and keys with those of the volumes. */
+type MoreControllers = (
+  context: ControllerContext,
+  lifetime: Lifetime,
+  shared: Pick<ClusterBackupInput, "slots" | "commandContext" | "decrypt" | "recoveryKey">,
+) => readonly Controller[];
+
 /** Returns a function that gives the clients of the coordinator that started last. */
 export function addVolumeControllers(
   cluster: Cluster,
   model: VolumeModel,
   checks: DataWitness,
+  more: MoreControllers = () => [],
 ): () => SimVolumeClients | undefined {
   const { machine } = cluster;
   let clients: SimVolumeClients | undefined;
   machine.moreControllers = (context, lifetime, { fileCheckTimes }) => {
     clients = new SimVolumeClients(cluster, model, checks, lifetime);
     const ports = { clock: context.clock, random: machine.chance.port, hasher: simHasher, nextRunTime };
-    const { all, stagingCleanup } = createVolumeControllers(
+    const shared = {
+      commandContext: commandContextFactory({ ...ports, hasDnsHook: false }),
+      decrypt: (encrypted: string) => encrypted,
+      recoveryKey: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE",
+    };
+    const { all, stagingCleanup, slots } = createVolumeControllers(
       context,
       clients,
-      {
-        commandContext: commandContextFactory({ ...ports, hasDnsHook: false }),
-        decrypt: (encrypted) => encrypted,
-        recoveryKey: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE",
-        newPassword: (name) => ({ id: simHasher.hash(name), sealed: btoa(name), isText: true }),
-      },
+      { ...shared, newPassword: (name) => ({ id: simHasher.hash(name), sealed: btoa(name), isText: true }) },
       fileCheckTimes,
     );
     clients.stagingCleanup = stagingCleanup;
-    return all;
+    return [...all, ...more(context, lifetime, { ...shared, slots })];
   };
   return () => clients;
 }

@@ -31,6 +31,8 @@ export type ClusterOptions = {
   readonly hasStandby?: boolean;
   /** The sites of further nodes, which are edge nodes. n1 and n2 are then gateways. */
   readonly edgeSites?: readonly string[];
+  /** The coordinator has this database, and the hosts have not joined yet. `number` counts the rebuilds of a run. */
+  readonly rebuild?: { readonly file: StoreFile; readonly number: number; readonly namePrefix: string };
 };
 
 export class Cluster {
@@ -49,14 +51,15 @@ export class Cluster {
     this.simulation = new Simulation(plan.seed, plan.isTraced ?? false);
     this.#drift = plan.drift ?? 0;
     const chance = this.simulation.chance.fork("cluster");
-    const file = new StoreFile();
-    applyChanges(file.state, initialRecords(this.simulation.nowMs));
+    const file = plan.rebuild?.file ?? new StoreFile();
+    if (plan.rebuild === undefined) applyChanges(file.state, initialRecords(this.simulation.nowMs));
     const first = new CoordinatorMachine(this.simulation, "coordinator", file, this.hosts, this.#randomClockRate());
     const nowMs = first.clock.nowMs();
     const { edgeSites = [] } = plan;
     for (let number = 1; number <= plan.nodes + edgeSites.length; number++) {
       const isOutdated = plan.hasOldAgents !== false && edgeSites.length === 0 && number % 4 === 0;
-      const host = this.#addHost(number, chance.oneOf(2, 4, 8), isOutdated, edgeSites[number - plan.nodes - 1]);
+      const host = this.#addHost(plan, number, chance.oneOf(2, 4, 8), isOutdated);
+      if (plan.rebuild !== undefined) continue;
       const labels = { disk: chance.oneOf("ssd", "hdd"), zone: chance.oneOf("a", "b") };
       const record = host.record(this.#subnet(file.state), nowMs, labels);
       host.meshAddress = meshAddress(parseCidr(POOL), record.subnet);
@@ -129,17 +132,17 @@ export class Cluster {
     for (const host of misled) host.forgetCoordinator();
   }
 
-  #addHost(number: number, cpus: number, isOutdated: boolean, site: string | undefined): Host {
+  #addHost({ nodes, edgeSites, rebuild }: ClusterOptions, number: number, cpus: number, isOutdated: boolean): Host {
     const host = new Host(this.simulation, {
-      id: asId<"node">(`node${String(number).padStart(2, "0")}`.padEnd(25, "0")),
-      name: `n${number}`,
+      id: asId<"node">(`node${String(number).padStart(2, "0")}`.padEnd(25, `${rebuild?.number ?? 0}`)),
+      name: `${rebuild?.namePrefix ?? "n"}${number}`,
       address: `10.0.0.${number + 10}`,
       clockRate: this.#randomClockRate(),
       resources: { cpus, memoryBytes: cpus * 2_000_000_000, generic: {} },
       issuerKeys: [publicKey(FIRST_KEY)],
       // Every fourth agent is outdated, as during a rolling upgrade.
       protocol: isOutdated ? FIRST_PROTOCOL.preparation - 1 : PROTOCOL_VERSION,
-      site,
+      site: edgeSites?.[number - nodes - 1],
     });
     this.hosts.set(host.address, host);
     return host;
