@@ -9,6 +9,7 @@ import type { Rollout } from "../../model/services/rollout.ts";
 import { type Dependency, isJobMode } from "../../model/services/service-spec.ts";
 import { versionKey, type World } from "../../model/world.ts";
 import { hasGoneBackAlone } from "../cluster/deployments.ts";
+import { rebuildOf } from "../cluster/rebuild.ts";
 import { isOfflineEdgeNode } from "../nodes/nodes.ts";
 import { findFailedAttempt, slotsOf, upToDateTasks, wasCancelledFor } from "./completion.ts";
 import { deploymentKey, runsOf } from "./jobs.ts";
@@ -84,6 +85,25 @@ export function unmetDependency(
     const unproven =
       isUpdate && dependency.condition === "service_started" ? unprovenChangeOf(world, blocker) : undefined;
     if (unproven !== undefined && (unproven.untilMs ?? Infinity) > nowMs) return unproven;
+  }
+  return undefined;
+}
+
+/**
+ * In a rebuild all services start at once, so each waits again before its first task on the new hosts. It does not wait
+ * for a dependency that has failed, because it has worked with this data before. Returns the reason.
+ */
+export function unmetDependencyInRebuild(world: World, serviceId: string): string | undefined {
+  const { state } = world;
+  const service = rebuildOf(state) && state.service.get(serviceId);
+  if (service === undefined) return undefined;
+  if (state.task.values().some((task) => task.serviceId === serviceId && state.node.has(task.nodeId ?? "")))
+    return undefined;
+  for (const dependency of state.serviceVersion.get(versionKey(service.id, service.version))?.spec.dependsOn ?? []) {
+    const blocker = findServiceByName(world, dependency.service);
+    if (blocker === undefined || hasNothingToStart(world, blocker, dependency)) continue;
+    const reason = checkDependency(world, blocker, { ...dependency, required: false });
+    if (reason !== undefined) return `waiting for its dependency ${blocker.name}: ${reason}`;
   }
   return undefined;
 }

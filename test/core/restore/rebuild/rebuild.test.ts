@@ -53,6 +53,20 @@ describe("placement", () => {
     expect(running(cluster.restoreAllBut())).toEqual(["shop_db", "shop_files", "shop_web", "wiki_web"]);
   });
 
+  test("a service starts after its dependency is healthy, or has failed", () => {
+    const app = { depends_on: { db: { condition: "service_healthy" } } };
+    for (const isBroken of [false, true]) {
+      const cluster = new BackedUpCluster().compose("shop", { db: { image: "db:v1" }, app }).loseAllHosts();
+      if (isBroken) cluster.broken.add("db:v1");
+      cluster.moveTo(ONE_HOST).run(500);
+      const [task] = cluster.live(resolveService(cluster.state, "shop_app").id);
+      expect(task).toMatchObject({ desired: "running" });
+      expect(task?.nodeId).toBeUndefined();
+      cluster.run(30_000);
+      expect(running(cluster)).toContain("shop_app");
+    }
+  });
+
   test("only its own service waits for a place with other files, and a repeat tries that place again", () => {
     const cluster = shop().loseAllHosts().moveTo(ONE_HOST);
     cluster.apply(recordItem(cluster.item("/srv/files"), { state: "occupied", reason: "it has files" }));
