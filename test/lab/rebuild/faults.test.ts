@@ -81,7 +81,9 @@ async function runningTasks(host: string): Promise<readonly string[]> {
 
 test("the commands for volumes list and restore the backups of the cluster", async () => {
   const [id = ""] = await snapshots("shop_uploads");
-  expect(await owner.must("volume", "snapshots", "shop_uploads")).toContain(id.slice(0, 8));
+  expect(await owner.must("volume", "snapshots", "shop_uploads")).toMatch(
+    new RegExp(`${id.slice(0, 8)}.*whole cluster`),
+  );
   await owner.must("exec", "shop_app", "sh", "-c", "rm /uploads/*");
   console.log(await owner.must("volume", "restore", "shop_uploads", "shop_data", "--yes"));
   await expectData(owner.address, writes);

@@ -237,7 +237,15 @@ function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[]
     id,
     at.replace(/\.\d+Z$/, "Z"),
     bytes === undefined ? "-" : formatBytes(bytes),
-    `${describeAge(at, nowMs)}${isIncomplete === true ? " (incomplete)" : ""}${isBeforeSkipped === true ? " ('before' did not run)" : ""}${isKept === true ? " (may be of old data: keep does not remove it)" : ""}`,
+    [
+      describeAge(at, nowMs),
+      rest.isOfCluster && "(of the whole cluster)",
+      isIncomplete && "(incomplete)",
+      isBeforeSkipped && "('before' did not run)",
+      isKept && "(may be of old data: keep does not remove it)",
+    ]
+      .filter((part) => typeof part === "string")
+      .join(" "),
     consistencyLabel(rest),
   ]);
   printResult(
