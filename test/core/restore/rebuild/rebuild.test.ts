@@ -58,7 +58,8 @@ describe("placement", () => {
     for (const isBroken of [false, true]) {
       const cluster = new BackedUpCluster().compose("shop", { db: { image: "db:v1" }, app }).loseAllHosts();
       if (isBroken) cluster.broken.add("db:v1");
-      cluster.moveTo(ONE_HOST).run(500);
+      cluster.run(500);
+      cluster.moveTo(ONE_HOST).planUntilIdle();
       const [task] = cluster.live(resolveService(cluster.state, "shop_app").id);
       expect(task).toMatchObject({ desired: "running" });
       expect(task?.nodeId).toBeUndefined();
