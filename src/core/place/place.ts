@@ -7,7 +7,6 @@ import type { NodeId } from "../base/ids.ts";
 import { rebuildWaitReason } from "../facts/cluster/rebuild.ts";
 import type { NodeLabel } from "../facts/nodes/constraint.ts";
 import { engineDownCondition } from "../facts/nodes/nodes.ts";
-import { unmetDependencyInRebuild } from "../facts/services/dependencies.ts";
 import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
 import { type FolderTie, folderTiesOf, nodeOfPin } from "../facts/volumes/host-folders.ts";
 import { inheritedVolumesField } from "../facts/volumes/image-volumes.ts";
@@ -43,8 +42,7 @@ export type Placement =
 
 /** Returns the node for a task, or the reason why there is none. */
 export function place(world: World, cluster: ClusterUsage, nowMs: number, request: PlacementRequest): Placement {
-  const rebuildReason =
-    rebuildWaitReason(world.state, request.serviceId) ?? unmetDependencyInRebuild(world, request.serviceId);
+  const rebuildReason = rebuildWaitReason(world.state, request.serviceId);
   if (rebuildReason !== undefined) return { reason: rebuildReason };
   const context = schedulingContext(world, cluster, nowMs, request);
   if (shouldWaitForNodes(context)) return { reason: CONNECTING_REASON, isWaitingForNodes: true };

@@ -53,7 +53,11 @@ export function unmetDependency(
 ): UnmetDependency | undefined {
   const { dependsOn = [] } = version.spec;
   if (service.stopped === true || isRunSkipped(service)) return undefined;
-  if (dependsOn.length === 0 || hasVersionStarted(world, service, version, tasks)) return undefined;
+  if (dependsOn.length === 0) return undefined;
+  const startsAgain = !isJobMode(service.mode) && isFirstStartInRebuild(world, tasks);
+  const inRebuild = startsAgain ? unmetInRebuild(world, dependsOn) : undefined;
+  if (inRebuild !== undefined) return inRebuild;
+  if (hasVersionStarted(world, service, version, tasks)) return undefined;
   if (service.isRollback && !mayRollbackWait(world, service, tasks)) return undefined;
   for (const dependency of dependsOn) {
     const blocker = findServiceByName(world, dependency.service);
@@ -89,21 +93,18 @@ export function unmetDependency(
   return undefined;
 }
 
-/**
- * In a rebuild all services start at once, so each waits again before its first task on the new hosts. It does not wait
- * for a dependency that has failed, because it has worked with this data before. Returns the reason.
- */
-export function unmetDependencyInRebuild(world: World, serviceId: string): string | undefined {
-  const { state } = world;
-  const service = rebuildOf(state) && state.service.get(serviceId);
-  if (service === undefined) return undefined;
-  if (state.task.values().some((task) => task.serviceId === serviceId && state.node.has(task.nodeId ?? "")))
-    return undefined;
-  for (const dependency of state.serviceVersion.get(versionKey(service.id, service.version))?.spec.dependsOn ?? []) {
+/** Whether the cluster is being rebuilt, and none of the service's tasks has been placed on a new host. */
+export function isFirstStartInRebuild({ state }: World, tasks: readonly Task[]): boolean {
+  return rebuildOf(state) !== undefined && !tasks.some(({ nodeId }) => state.node.has(nodeId ?? ""));
+}
+
+/** All services start at once then. None waits for one that has failed, because it has worked with this data before. */
+function unmetInRebuild(world: World, dependsOn: readonly Dependency[]): UnmetDependency | undefined {
+  for (const dependency of dependsOn) {
     const blocker = findServiceByName(world, dependency.service);
     if (blocker === undefined || hasNothingToStart(world, blocker, dependency)) continue;
     const reason = checkDependency(world, blocker, { ...dependency, required: false });
-    if (reason !== undefined) return `waiting for its dependency ${blocker.name}: ${reason}`;
+    if (reason !== undefined) return { blocker, reason: `waiting for its dependency ${blocker.name}: ${reason}` };
   }
   return undefined;
 }

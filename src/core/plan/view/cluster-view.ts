@@ -16,7 +16,12 @@ import {
 } from "../../facts/nodes/nodes.ts";
 import { leaseMsOf } from "../../facts/nodes/sites.ts";
 import { servicesAwaiting } from "../../facts/services/completion.ts";
-import { unmetDependency, findServiceByName, MAX_ROLLBACK_WAIT_MS } from "../../facts/services/dependencies.ts";
+import {
+  unmetDependency,
+  findServiceByName,
+  isFirstStartInRebuild,
+  MAX_ROLLBACK_WAIT_MS,
+} from "../../facts/services/dependencies.ts";
 import { runsOf } from "../../facts/services/jobs.ts";
 import { hasEverStarted, lastGoodVersion } from "../../facts/services/rollouts.ts";
 import { type Sidecar, sidecarsByMainId } from "../../facts/services/sidecars.ts";
@@ -425,7 +430,7 @@ export class ClusterView {
     const tasks = snapshot.tasks.map(({ record }) => record);
     const isRepair =
       snapshot.rollout?.fromVersion !== undefined && version !== undefined && hasEverStarted(version, tasks);
-    return isRepair ? undefined : { reason, waitsFor: "service" };
+    return isRepair && !isFirstStartInRebuild(this.#world, tasks) ? undefined : { reason, waitsFor: "service" };
   }
 
   /** How other services use the one with this name. */

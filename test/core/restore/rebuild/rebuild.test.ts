@@ -55,13 +55,20 @@ describe("placement", () => {
 
   test("a service starts after its dependency is healthy, or has failed", () => {
     const app = { depends_on: { db: { condition: "service_healthy" } } };
-    for (const isBroken of [false, true]) {
-      const cluster = new BackedUpCluster().compose("shop", { db: { image: "db:v1" }, app }).loseAllHosts();
+    for (const [isBroken, isUpdated] of [
+      [false, false],
+      [true, false],
+      [false, true],
+    ]) {
+      const db = { image: "db:v1" };
+      const cluster = new BackedUpCluster().compose("shop", { db, app });
+      if (isUpdated) cluster.compose("shop", { db, app: { ...app, image: "web:v2" } });
+      cluster.loseAllHosts();
       if (isBroken) cluster.broken.add("db:v1");
       cluster.run(500);
       cluster.moveTo(ONE_HOST).planUntilIdle();
       const [task] = cluster.live(resolveService(cluster.state, "shop_app").id);
-      expect(task).toMatchObject({ desired: "running" });
+      expect(task).toMatchObject({ waitsFor: "service" });
       expect(task?.nodeId).toBeUndefined();
       cluster.run(30_000);
       expect(running(cluster)).toContain("shop_app");
@@ -111,6 +118,21 @@ describe("placement", () => {
     cluster.compose("shop", { writer: on("n1", "/srv/a:/a"), reader: { volumes: ["/srv/a:/a:ro"], scale: 2 } });
     expect(cluster.nodesOf("shop_reader")).toEqual(["n1", "n1"]);
     expect(cluster.loseAllHosts().moveTo(SWAPPED).restoreAllBut().nodesOf("shop_reader")).toEqual(["h2", "h2"]);
+  });
+
+  test("a constraint that excludes an old node excludes its successor, unless that replaces another node too", () => {
+    const app = { deploy: { replicas: 2, placement: { constraints: ["node.hostname != n1"] } } };
+    const placesOn = (successors: Record<string, string>) =>
+      new BackedUpCluster()
+        .compose("shop", { app })
+        .loseAllHosts()
+        .moveTo(successors)
+        .restoreAllBut()
+        .nodesOf("shop_app");
+    expect([placesOn(SWAPPED), placesOn(ONE_HOST)]).toEqual([
+      ["h1", "h1"],
+      ["h1", "h1"],
+    ]);
   });
 
   test("constraints on old names and labels hold on the successors, also after a second rebuild", () => {
