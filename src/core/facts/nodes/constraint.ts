@@ -29,8 +29,17 @@ const PREDICATE_CACHE = new WeakMap<Constraint, Predicate>();
 export function meetsConstraint(constraint: Constraint, node: Node, status: NodeStatus | undefined): boolean {
   const predicate = predicateOf(constraint);
   if (node.defaultManager !== undefined && constraint.attribute === "node.role" && predicate("manager")) return true;
-  if (constraint.attribute === "node.hostname" && formerNamesOf(node).some(predicate)) return true;
+  const formerNames = constraint.attribute === "node.hostname" ? formerNamesOf(node) : [];
+  if (formerNames.length > 0) return meetsByName(constraint, node.name, formerNames);
   return predicate(attributeOf(node, status, constraint.attribute));
+}
+
+/** A node counts as each of the nodes that it has replaced. But a constraint that excludes its present name holds. */
+export function meetsByName(constraint: Constraint, name: string, formerNames: readonly string[]): boolean {
+  const predicate = predicateOf(constraint);
+  if (formerNames.length === 0) return predicate(name);
+  const excludes = constraint.operator === "!=" || constraint.operator === "notin";
+  return excludes ? predicate(name) && formerNames.some(predicate) : predicate(name) || formerNames.some(predicate);
 }
 
 /** Returns the names of the nodes whose place this one has taken in a rebuild. */

@@ -6,7 +6,7 @@ import type { Constraint, ServiceSpec, TaskTemplate } from "../../model/services
 import type { FolderPin } from "../../model/volumes/volume-pin.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { confinedPatternsOf } from "../access/confined-stacks.ts";
-import { formerNamesOf, isPattern, predicateOf } from "../nodes/constraint.ts";
+import { formerNamesOf, isPattern, meetsByName } from "../nodes/constraint.ts";
 import { findUnmetConstraint } from "../nodes/node-constraints.ts";
 import { type Sidecar, sidecarsByMainId } from "../services/sidecars.ts";
 import { dataNodesOf, isGlobalService } from "./copies.ts";
@@ -191,8 +191,8 @@ export function namesOneNode(constraints: readonly Constraint[]): boolean {
 
 /** Other constraints end no tie, because a change of a node's labels must not take a service from its data. */
 export function isExcludedByName(state: State, constraints: readonly Constraint[], pin: FolderPin): boolean {
-  const names = (): readonly string[] => [pin.nodeName, ...formerNamesOf(state.node.get(pin.nodeId) ?? { labels: {} })];
-  return constraints.some((one) => one.attribute === "node.hostname" && !names().some(predicateOf(one)));
+  const formerNames = formerNamesOf(state.node.get(pin.nodeId) ?? { labels: {} });
+  return constraints.some((one) => one.attribute === "node.hostname" && !meetsByName(one, pin.nodeName, formerNames));
 }
 
 /** Returns the names of the nodes to which the service's own mounts tie its tasks, or would with `keepsHostTies`. */

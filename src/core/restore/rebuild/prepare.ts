@@ -6,6 +6,7 @@ import { entriesOf, findSaved, knownDataOf } from "../../backups/cluster/entries
 import { LEFT_OUT } from "../../backups/cluster/left-out.ts";
 import { byName } from "../../base/compare.ts";
 import { DavitError, reasonOf } from "../../base/errors.ts";
+import { versionsInUse } from "../../commands/backups/cluster/plan-run.ts";
 import { ChangeSet } from "../../commands/base/change-set.ts";
 import { type Command, type CommandContext, eventOf, outcomeOf } from "../../commands/base/command.ts";
 import { imageUses } from "../../commands/images/images.ts";
@@ -103,11 +104,15 @@ function dataItem(backup: ClusterBackup, data: ClusterData): RebuildItem | undef
 }
 
 function imageItems(state: State, backup: ClusterBackup): Pick<Rebuild, "items" | "notes"> {
-  const services = new Map(lastingServices(state).map((service) => [versionKey(service.id, service.version), service]));
+  const services = new Map(
+    lastingServices(state).flatMap((service) =>
+      versionsInUse(state, service).map(({ id, version }) => [versionKey(id, version), service] as const),
+    ),
+  );
   const uses = imageUses(state).filter(({ version }) => services.has(version.id));
   const [items, notes]: [RebuildItem[], string[]] = [[], []];
   for (const [reference, same] of Map.groupBy(uses, (use) => use.reference)) {
-    const users = same.flatMap(({ version }) => services.get(version.id) ?? []);
+    const users = [...new Set(same.flatMap(({ version }) => services.get(version.id) ?? []))];
     const image = state.image.values().find((one) => one.reference === reference);
     const { snapshot } = backup.images.find((one) => one.reference === reference) ?? {};
     const [name, stacks] = [shortReference(reference), [...new Set(users.map(stackOf))]];

@@ -1,7 +1,7 @@
 // Chooses the new host that takes the place of each old node, and says what that host inherits. Pure.
 
 import { formatBytes } from "../../base/format-bytes.ts";
-import { formerNamesOf, predicateOf, supportsAnyPlatform } from "../../facts/nodes/constraint.ts";
+import { formerNamesOf, meetsByName, predicateOf, supportsAnyPlatform } from "../../facts/nodes/constraint.ts";
 import { isWithin, pathsOverlap } from "../../facts/volumes/host-folders.ts";
 import { FORMER_NAMES_LABEL, type OldNode, type Rebuild, type RebuildItem } from "../../model/cluster/rebuild.ts";
 import { INGRESS_LABEL } from "../../model/nodes/ingress-label.ts";
@@ -31,7 +31,8 @@ export type Successors = ReadonlyMap<string, string>;
 
 /** The earlier nodes win where labels differ. A host serves HTTP unless none of its old nodes did. */
 export function inheritedLabels(name: string, oldNodes: readonly OldNode[]): Labels {
-  const names = new Set(oldNodes.flatMap((old) => [old.name, ...formerNamesOf(old)]).filter((one) => one !== name));
+  const names = new Set(oldNodes.flatMap((old) => [old.name, ...formerNamesOf(old)]));
+  if (names.size === 1) names.delete(name);
   const agreeOnIngress = new Set(oldNodes.map(({ labels }) => labels[INGRESS_LABEL])).size === 1;
   const labels = oldNodes
     .toReversed()
@@ -132,7 +133,7 @@ export function servicesWithoutHost(
       needs.oldNodes.filter((old) => successors.get(old.name) === name),
     );
     const [{ attribute }, predicate] = [constraint, predicateOf(constraint)];
-    if (attribute === "node.hostname") return [name, ...formerNamesOf({ labels })].some(predicate);
+    if (attribute === "node.hostname") return meetsByName(constraint, name, formerNamesOf({ labels }));
     if (attribute.startsWith("node.labels.")) return predicate(labels[attribute.slice("node.labels.".length)]);
     return attribute !== "node.id" || predicate("");
   };

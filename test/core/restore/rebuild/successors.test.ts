@@ -67,7 +67,7 @@ test("a host inherits all names and labels of its old nodes, and serves HTTP if 
   expect(inheritedLabels("n2", [first, old("n2", { zone: "b", disk: "ssd" })])).toEqual({
     zone: "a",
     disk: "ssd",
-    [FORMER_NAMES_LABEL]: "n1,n0",
+    [FORMER_NAMES_LABEL]: "n1,n0,n2",
   });
-  expect(inheritedLabels("n1", [first])).toEqual(first.labels);
+  expect(inheritedLabels("n2", [old("n2", { zone: "b" })])).toEqual({ zone: "b" });
 });
