@@ -81,7 +81,12 @@ export class BackedUpCluster extends WorldModel {
   }
 
   data({ repository = REPOSITORY, include = [], exclude = [] }: BackupChange = {}): readonly ClusterData[] {
-    return clusterDataOf(this.state, { repository, included: include, excluded: exclude });
+    return clusterDataOf(this.state, {
+      repository,
+      included: include,
+      excluded: exclude,
+      stacks: clusterOf(this.state).backup?.stacks ?? [],
+    });
   }
 
   setBackup(change: BackupChange = {}): ClusterBackup {

@@ -6,6 +6,7 @@ import { IMAGE_LABEL } from "#core/backups/cluster/repository.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { chooseIndexNode, nodeObstacle } from "#core/commands/backups/cluster/plan-run.ts";
 import { rebuildOf } from "#core/facts/cluster/rebuild.ts";
+import { isWithin } from "#core/facts/volumes/host-folders.ts";
 import type { ClusterBackup } from "#core/model/cluster/cluster-backup.ts";
 import type { Rebuild, RebuildItem } from "#core/model/cluster/rebuild.ts";
 import type { Node } from "#core/model/records.ts";
@@ -70,7 +71,11 @@ export class RebuildController extends Controller {
     const { queue, worldOf } = this.context;
     const [key, node] = [itemKey(item), successorOf(queue.state, rebuild, item.node)];
     if (item.kind !== "host_folder" || node === undefined || this.#absentFolders.has(key)) return;
-    if (nodeObstacle(worldOf(queue.state), node) !== undefined) return;
+    // Files that this rebuild brings back do not show that the rest of the folder is there.
+    const hasRestoredPart = rebuild.items.some(
+      (one) => one.snapshot !== undefined && isWithin(one.source, item.source),
+    );
+    if (hasRestoredPart || nodeObstacle(worldOf(queue.state), node) !== undefined) return;
     this.jobs.run(key, async () => {
       const facts = await this.#input.client.inspect(node, item.source);
       if (facts.kind === "missing" || ("isEmpty" in facts && facts.isEmpty)) this.#absentFolders.add(key);

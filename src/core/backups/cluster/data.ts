@@ -33,7 +33,7 @@ export type ClusterData = DataName & {
   readonly isIncluded?: boolean;
 };
 
-export type Selection = Pick<ClusterBackup, "repository" | "included" | "excluded">;
+export type Selection = Pick<ClusterBackup, "repository" | "included" | "excluded" | "stacks">;
 
 export function stackOf({ stack, name }: Pick<Service, "stack" | "name">): string {
   return stack ?? name;
@@ -51,7 +51,10 @@ export function clusterDataOf(state: State, selection: Selection): readonly Clus
     ...[...state.volume.values()].sort(compareBy(({ name }) => name)).flatMap((volume) => volumeData(state, volume)),
     ...lastingServices(state).flatMap((service) => [...folderData(state, service), ...imageData(state, service)]),
   ];
-  return withoutInnerFolders(found.map((data) => select(state, data, selection)));
+  return withoutInnerFolders(
+    found.map((data) => select(state, data, selection)),
+    selection,
+  );
 }
 
 export function isSameData(a: DataName, b: DataName): boolean {
@@ -171,13 +174,23 @@ function select(state: State, data: ClusterData, { repository, included, exclude
   return { ...data, isIncluded, leftOut: node?.edge === undefined ? undefined : "edge" };
 }
 
-/** A folder inside another one is saved with it. Otherwise the same data is listed once. */
-function withoutInnerFolders(found: readonly ClusterData[]): readonly ClusterData[] {
+/**
+ * A folder inside another one is saved with it, once that cannot turn out to be too large. Otherwise the same data is
+ * listed once.
+ */
+function withoutInnerFolders(found: readonly ClusterData[], { stacks }: Selection): readonly ClusterData[] {
+  const isCertain = (data: ClusterData): boolean =>
+    data.isIncluded === true || stacks.some(({ entry }) => entry?.data.some((one) => isSameData(one, data)));
   const saved = found
     .filter(({ kind, leftOut }) => kind === "host_folder" && leftOut === undefined)
     .toSorted((a, b) => a.source.length - b.source.length);
   const groups = Map.groupBy(found, (data) => {
-    const outer = saved.find(({ source, nodeId }) => nodeId === data.nodeId && isWithin(data.source, source));
+    const outer = saved.find(
+      (one) =>
+        one.nodeId === data.nodeId &&
+        isWithin(data.source, one.source) &&
+        (one.source === data.source || isCertain(one)),
+    );
     return outer ?? JSON.stringify([data.kind, data.name, data.kind === "host_folder" && data.node]);
   });
   return [...groups].flatMap(([outer, same]) => {

@@ -124,11 +124,14 @@ test("a folder is saved once for all services that use it or a folder inside it,
   const cluster = new BackedUpCluster()
     .compose("shop", { a: on("n1", "/srv/a/inner:/a"), b: on("n1", "/srv/a:/a:ro"), c: on("n2", "/srv/a:/a") })
     .compose("wiki", { a: on("n1", "/srv/a:/a", "/srv/ab:/b") });
-  const found = cluster.data().map(({ name, node, services, leftOut }) => ({
-    place: `${node}:${name}`,
-    services: services.map((service) => service.name),
-    leftOut,
-  }));
+  const found = cluster
+    .backUp()
+    .data()
+    .map(({ name, node, services, leftOut }) => ({
+      place: `${node}:${name}`,
+      services: services.map((service) => service.name),
+      leftOut,
+    }));
   expect(found).toEqual([
     { place: "n1:/srv/a", services: ["shop_a", "shop_b", "wiki_a"] },
     { place: "n2:/srv/a", services: ["shop_c"] },
@@ -139,4 +142,12 @@ test("a folder is saved once for all services that use it or a folder inside it,
 test("a folder inside one that is left out is saved by itself", () => {
   const cluster = new BackedUpCluster().compose("shop", { a: on("n1", "/srv:/a"), b: on("n1", "/srv/db:/a") });
   expect(causes(cluster.data({ exclude: ["/srv"] }))).toEqual({ "/srv": "excluded", "/srv/db": "saved" });
+});
+
+test("a folder inside one that turns out to be too large is saved by itself", () => {
+  const cluster = new BackedUpCluster().compose("shop", { db: on("n1", "/srv/db:/a") });
+  cluster.backUp().compose("files", { all: on("n1", "/srv:/a") });
+  cluster.repository.bytes.set("/srv", 1e12).set("/srv/db", 7);
+  const { stacks } = cluster.backUp().backup;
+  expect(stacks.flatMap(({ entry }) => entry?.data ?? [])).toMatchObject([{ name: "/srv/db", bytes: 7 }]);
 });

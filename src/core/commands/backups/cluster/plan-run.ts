@@ -6,13 +6,13 @@ import { entriesOf } from "../../../backups/cluster/entries.ts";
 import { byName } from "../../../base/compare.ts";
 import { describeItem, rebuildOf } from "../../../facts/cluster/rebuild.ts";
 import { mainSiteNodes } from "../../../facts/nodes/sites.ts";
-import { currentRolloutOf, isInProgress, isPaused } from "../../../facts/services/rollouts.ts";
+import { currentRolloutOf, isInProgress, isPaused, lastGoodVersion } from "../../../facts/services/rollouts.ts";
 import { volumeBlockReason } from "../../../facts/volumes/blocked-volumes.ts";
 import { isDataMissing, pinOf } from "../../../facts/volumes/copies.ts";
 import { transferOf } from "../../../facts/volumes/volume-transfers.ts";
 import type { ClusterBackup, StackEntry } from "../../../model/cluster/cluster-backup.ts";
 import { nodeSupports } from "../../../model/features.ts";
-import type { Node } from "../../../model/records.ts";
+import type { Node, Service } from "../../../model/records.ts";
 import type { StoredImage } from "../../../model/services/image.ts";
 import { parseRepository } from "../../../model/volumes/backup-repository.ts";
 import { type State, versionKey, type World } from "../../../model/world.ts";
@@ -133,9 +133,23 @@ export function isStillValid(plan: StackPlan, now: StackPlan | Obstacle): boolea
   );
 }
 
+/** Returns the versions that a new task may get. Until an update has ended, the planner also uses earlier ones. */
+export function versionsInUse(state: State, service: Service): StackEntry["versions"] {
+  const { id } = service;
+  const rollout = currentRolloutOf(state, service);
+  if (rollout === undefined || !isInProgress(rollout)) return [{ id, version: service.version }];
+  const tasks = [...state.task.values()].filter(({ serviceId, desired }) => serviceId === id && desired === "running");
+  const good = lastGoodVersion(service, (version) => state.serviceVersion.get(versionKey(id, version)), rollout);
+  const numbers = [service, good ?? service, ...tasks].map(({ version }) => version);
+  return [...new Set([...numbers, rollout.fromVersion ?? service.version])].map((version) => ({ id, version }));
+}
+
 /** Returns the stored images and folders that the services need after a rebuild. */
 export function imagesToSave(state: State, backup: Pick<ClusterBackup, "stacks">): readonly StoredImage[] {
-  const versions = [...lastingServices(state), ...entriesOf(backup).flatMap((entry) => entry.versions)];
+  const versions = [
+    ...lastingServices(state).flatMap((service) => versionsInUse(state, service)),
+    ...entriesOf(backup).flatMap((entry) => entry.versions),
+  ];
   const keys = new Set(versions.map(({ id, version }) => versionKey(id, version)));
   const references = new Set(
     imageUses(state).flatMap(({ reference, version }) => (keys.has(version.id) ? reference : [])),

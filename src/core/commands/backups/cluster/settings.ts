@@ -1,12 +1,13 @@
 // Defines the commands that set, end and request the backups of the whole cluster. Pure.
 
-import { clusterDataOf, lastingServices, namesOf, stackOf } from "../../../backups/cluster/data.ts";
+import { type ClusterData, clusterDataOf, lastingServices, namesOf, stackOf } from "../../../backups/cluster/data.ts";
 import { clusterBackupOf } from "../../../backups/cluster/entries.ts";
 import { LEFT_OUT } from "../../../backups/cluster/left-out.ts";
 import { closestMatch } from "../../../base/closest-match.ts";
-import { DavitError } from "../../../base/errors.ts";
+import { DavitError, reasonOf } from "../../../base/errors.ts";
 import { isRehearsal, REHEARSAL_REASON } from "../../../facts/cluster/rebuild.ts";
 import { clusterOf, putCluster } from "../../../facts/nodes/nodes.ts";
+import { isWithin } from "../../../facts/volumes/host-folders.ts";
 import { plainPath } from "../../../facts/volumes/local-data.ts";
 import {
   type ClusterBackup,
@@ -90,8 +91,7 @@ export function changedBackup(state: State, change: BackupChange, context: Comma
     excluded: withNames(excluded, exclude, include),
   };
   checkRepositorySettings(next);
-  if (context.nextRunTime(next.schedule, context.nowMs) === undefined)
-    throw new DavitError("invalid_input", `${PREFIX}: the schedule '${next.schedule.cron}' names no future time`);
+  checkSchedule(next, context);
   checkNames(state, next, { include, exclude }, [...included, ...excluded]);
   return next;
 }
@@ -116,6 +116,8 @@ function checkNames(
   earlierNames: readonly string[],
 ): void {
   const data = clusterDataOf(state, next);
+  const isInSavedFolder = ({ source, nodeId }: ClusterData): boolean =>
+    data.some((one) => one.leftOut === undefined && one.nodeId === nodeId && isWithin(source, one.source));
   // Folders inside another one are listed only if that is left out.
   const all = clusterDataOf(state, { ...next, included: [], excluded: data.map(({ stack }) => stack) });
   const known = [
@@ -139,7 +141,7 @@ function checkNames(
     const { leftOut } = data.find((one) => namesOf(one).includes(name)) ?? {};
     if (include.includes(name) && leftOut !== undefined)
       refuse(`${name} cannot be included: ${LEFT_OUT[leftOut].reason}`);
-    if (exclude.includes(name) && name.startsWith("/") && all.some((one) => one.name === name) && leftOut === undefined)
+    if (exclude.includes(name) && name.startsWith("/") && all.some((one) => one.name === name && isInSavedFolder(one)))
       refuse(`${name} is inside another folder that is backed up`, "exclude that folder instead");
   }
 }
@@ -168,4 +170,16 @@ export function endBackups(): Command<ClusterBackup> {
     const event = backupEvent(state, "backup_ended", `the cluster is no longer backed up to ${backup.repository}`);
     return saveBackup(state, { ...backup, login: {}, isOff: true }, backup, [event]);
   };
+}
+
+function checkSchedule({ schedule }: ClusterBackup, { nextRunTime, nowMs }: CommandContext): void {
+  let reason = `the schedule '${schedule.cron}' names no future time`;
+  try {
+    if (nextRunTime(schedule, nowMs) !== undefined) return;
+  } catch (error) {
+    reason = reasonOf(error);
+  }
+  throw new DavitError("invalid_input", `${PREFIX}: ${reason}`, {
+    hint: 'write "0 3 * * *" for every day at 03:00 UTC',
+  });
 }
