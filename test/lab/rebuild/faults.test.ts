@@ -63,7 +63,7 @@ async function runAndKill(argv: readonly string[], pattern: RegExp, victim: keyo
   const state = { hasEnded: false };
   const running = owner.davit(argv).finally(() => (state.hasEnded = true));
   let host: string | undefined;
-  while (!state.hasEnded && (host = hostWithRestic(pattern)) === undefined) await Bun.sleep(20);
+  while (!state.hasEnded && (host = hostWithRestic(pattern)) === undefined) await Bun.sleep(100);
   expect(host, `no restic matched ${pattern}: ${state.hasEnded && JSON.stringify(await running)}`).toBeDefined();
   await lab.shell((victim === "coordinator" ? owner.hosts[0] : host) ?? "", KILL[victim]);
   const result = await running;

@@ -55,7 +55,7 @@ test("a backup on the volume's own disk is a problem, and a volume without a bac
   await shop.must(await firstCommandFor("shop_data"));
   for (const name of BACKED_UP.slice(1)) await shop.must(`davit volume backup shop_${name} --to n1:/srv/backups`);
   expect((await problems()).filter(({ subject }) => subject.kind === "volume")).toEqual([]);
-  expect(await shop.must("davit status")).toContain("volumes without a backup: shop_cache (");
+  expect(await shop.must("davit status")).toContain("data without a backup: shop_cache\n");
 });
 
 test("a service that must never run twice starts by itself after the command, once its old lease has expired", async () => {

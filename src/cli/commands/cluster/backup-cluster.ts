@@ -148,7 +148,10 @@ async function runNow(context: CliContext, { to, force, json }: ClusterBackupFla
 function describeStep({ step = "the cluster", doneBytes, totalBytes }: NonNullable<ClusterBackupView["run"]>): string {
   const amount =
     doneBytes === undefined ? "" : `: ${formatBytes(doneBytes)} of ${formatBytes(totalBytes ?? doneBytes)}`;
-  return toSingleLine(step === "the repository" ? "opening the repository …" : `backing up ${step}${amount} …`);
+  if (step === "the repository") return "opening the repository …";
+  return step === "the removal of old backups"
+    ? "removing old backups …"
+    : toSingleLine(`backing up ${step}${amount} …`);
 }
 
 /** Throws unless the run has saved every stack. */
