@@ -6,7 +6,7 @@ import { entriesOf, findSaved, knownDataOf } from "../../backups/cluster/entries
 import { LEFT_OUT } from "../../backups/cluster/left-out.ts";
 import { byName } from "../../base/compare.ts";
 import { DavitError, reasonOf } from "../../base/errors.ts";
-import { versionsInUse } from "../../commands/backups/cluster/plan-run.ts";
+import { versionsForNewTasks } from "../../commands/backups/cluster/plan-run.ts";
 import { ChangeSet } from "../../commands/base/change-set.ts";
 import { type Command, type CommandContext, eventOf, outcomeOf } from "../../commands/base/command.ts";
 import { imageUses } from "../../commands/images/images.ts";
@@ -106,7 +106,7 @@ function dataItem(backup: ClusterBackup, data: ClusterData): RebuildItem | undef
 function imageItems(state: State, backup: ClusterBackup): Pick<Rebuild, "items" | "notes"> {
   const services = new Map(
     lastingServices(state).flatMap((service) =>
-      versionsInUse(state, service).map(({ id, version }) => [versionKey(id, version), service] as const),
+      versionsForNewTasks(state, service).map(({ id, version }) => [versionKey(id, version), service] as const),
     ),
   );
   const uses = imageUses(state).filter(({ version }) => services.has(version.id));

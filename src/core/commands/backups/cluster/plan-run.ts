@@ -134,7 +134,7 @@ export function isStillValid(plan: StackPlan, now: StackPlan | Obstacle): boolea
 }
 
 /** Returns the versions that a new task may get. Until an update has ended, the planner also uses earlier ones. */
-export function versionsInUse(state: State, service: Service): StackEntry["versions"] {
+export function versionsForNewTasks(state: State, service: Service): StackEntry["versions"] {
   const { id } = service;
   const rollout = currentRolloutOf(state, service);
   if (rollout === undefined || !isInProgress(rollout)) return [{ id, version: service.version }];
@@ -147,7 +147,7 @@ export function versionsInUse(state: State, service: Service): StackEntry["versi
 /** Returns the stored images and folders that the services need after a rebuild. */
 export function imagesToSave(state: State, backup: Pick<ClusterBackup, "stacks">): readonly StoredImage[] {
   const versions = [
-    ...lastingServices(state).flatMap((service) => versionsInUse(state, service)),
+    ...lastingServices(state).flatMap((service) => versionsForNewTasks(state, service)),
     ...entriesOf(backup).flatMap((entry) => entry.versions),
   ];
   const keys = new Set(versions.map(({ id, version }) => versionKey(id, version)));
