@@ -28,6 +28,7 @@ import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { ClusterBackup, ClusterBackupRun, ListedSnapshot } from "#core/model/cluster/cluster-backup.ts";
 import type { Node } from "#core/model/records.ts";
 import type { BackupProgress } from "#core/model/volumes/volume-backup.ts";
+import { takesNoWrites } from "#core/protocol/restic-output.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Job } from "../controllers/work-queue.ts";
 import { type ClusterKeys, clusterTargetOf } from "../volumes/backup-targets.ts";
@@ -123,7 +124,9 @@ export class ClusterBackupController extends Controller {
     if (stacks.length === 0)
       return this.#attempt(active, "the index", endRun, () => this.#finish(active, backup, index.node));
     for (const [stack, data] of stacks) {
-      const endStack = (failure: string): Update => recordStack(active, stack, { failure });
+      // The other stacks would need minutes to fail in the same way.
+      const endStack = (failure: string): Update =>
+        takesNoWrites(failure) ? endRun(failure) : recordStack(active, stack, { failure });
       if (this.#waitsForOwnBackup(active, stack, data)) continue;
       const plan = planStack(worldOf(queue.state), stack, data, this.#mayWait(active, stack));
       const job =

@@ -120,7 +120,15 @@ export function describeResticFailure(errorOutput: string): string {
   // After damaged data, restic reports further errors for each file that it could not write.
   const damage = lastLines.some(indicatesRepositoryDamage) ? [] : (lines.findLast(indicatesRepositoryDamage) ?? []);
   const advice = lines.some((line) => SFTP_WRITE_FAILURE.test(line)) ? "the repository's disk may be full" : [];
-  return lockErrorLine ?? [advice, damage, lastLines].flat().join("; ");
+  const cause = lines.some((line) => line.includes("unable to create lock")) ? NO_WRITES : advice;
+  return lockErrorLine ?? [cause, damage, lastLines].flat().join("; ");
+}
+
+/** A lock is a small file, and restic writes it first. */
+const NO_WRITES = "the repository takes no writes, so its disk may be full";
+
+export function takesNoWrites(failure: string): boolean {
+  return failure.includes(NO_WRITES);
 }
 
 /** Version 3 of SFTP has no code for a full disk, so OpenSSH reports a general failure. */

@@ -49,3 +49,10 @@ test("a line of progress that is cut anywhere gives no figures", () => {
   for (let at = 1; at < STATUS.length; at++)
     expect([STATUS.slice(0, at), STATUS.slice(at)].map(parseBackupProgress)).toEqual([undefined, undefined]);
 });
+
+test("a lock that cannot be written points to a full disk, but the lock of another restic does not", () => {
+  const failures = ["", ": repository is already locked by PID 7"].map((end) =>
+    describeResticFailure(`unable to create lock in backend${end}`),
+  );
+  expect(failures.map(takesNoWrites)).toEqual([true, false]);
+});
