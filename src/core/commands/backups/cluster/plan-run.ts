@@ -140,7 +140,7 @@ export function versionsForNewTasks(state: State, service: Service): StackEntry[
   if (rollout === undefined || !isInProgress(rollout)) return [{ id, version: service.version }];
   const tasks = [...state.task.values()].filter(({ serviceId, desired }) => serviceId === id && desired === "running");
   const good = lastGoodVersion(service, (version) => state.serviceVersion.get(versionKey(id, version)), rollout);
-  const numbers = [service, good ?? service, ...tasks].map(({ version }) => version);
+  const numbers = [service.version, (good ?? service).version, ...tasks.map(({ specVersion }) => specVersion)];
   return [...new Set([...numbers, rollout.fromVersion ?? service.version])].map((version) => ({ id, version }));
 }
 
