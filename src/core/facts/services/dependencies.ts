@@ -56,7 +56,7 @@ export function unmetDependency(
   if (dependsOn.length === 0) return undefined;
   const startsAgain = !isJobMode(service.mode) && isFirstStartInRebuild(world, tasks);
   const inRebuild = startsAgain ? unmetInRebuild(world, dependsOn) : undefined;
-  if (inRebuild !== undefined) return inRebuild;
+  if (inRebuild !== undefined || (startsAgain && version.stable)) return inRebuild;
   if (hasVersionStarted(world, service, version, tasks)) return undefined;
   if (service.isRollback && !mayRollbackWait(world, service, tasks)) return undefined;
   for (const dependency of dependsOn) {
