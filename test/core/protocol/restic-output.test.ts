@@ -1,7 +1,12 @@
 // Tests how restic's error output becomes one line, and how its snapshots are read.
 
 import { expect, test } from "vitest";
-import { describeResticFailure, parseBackupProgress, parseSnapshots } from "#core/protocol/restic-output.ts";
+import {
+  describeResticFailure,
+  takesNoWrites,
+  parseBackupProgress,
+  parseSnapshots,
+} from "#core/protocol/restic-output.ts";
 import { runCaptured } from "#workers/agent/volumes/backup/backup-host.ts";
 
 test("a missing file of the repository is named, although many errors about restored files follow", async () => {

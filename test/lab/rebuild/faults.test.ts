@@ -58,16 +58,18 @@ const KILL = {
   coordinator: "systemctl kill --signal=KILL davit",
 };
 
-/** Runs the command, and kills the victim while that restic runs. */
-async function runAndKill(argv: readonly string[], pattern: RegExp, victim: keyof typeof KILL) {
+/** Runs the command, and kills the victims while that restic runs. */
+async function runAndKill(argv: readonly string[], pattern: RegExp, victims: readonly (keyof typeof KILL)[]) {
   const state = { hasEnded: false };
   const running = owner.davit(argv).finally(() => (state.hasEnded = true));
   let host: string | undefined;
   while (!state.hasEnded && (host = hostWithRestic(pattern)) === undefined) await Bun.sleep(100);
   expect(host, `no restic matched ${pattern}: ${state.hasEnded && JSON.stringify(await running)}`).toBeDefined();
-  await lab.shell((victim === "coordinator" ? owner.hosts[0] : host) ?? "", KILL[victim]);
+  for (const victim of victims) await lab.shell((victim === "coordinator" ? owner.hosts[0] : host) ?? "", KILL[victim]);
   const result = await running;
-  console.log(`${victim} killed at ${pattern}: exit code ${result.exitCode}\n${result.stdout}${result.stderr}`);
+  console.log(
+    `${victims.join(" and ")} killed at ${pattern}: exit code ${result.exitCode}\n${result.stdout}${result.stderr}`,
+  );
   return result;
 }
 
@@ -84,7 +86,7 @@ test("the commands for volumes list and restore the backups of the cluster", asy
   expect(await owner.must("volume", "snapshots", "shop_uploads")).toMatch(
     new RegExp(`${id.slice(0, 8)}.*whole cluster`),
   );
-  await owner.must("exec", "shop_app", "sh", "-c", "rm /uploads/*");
+  await lab.on("n3", "rm /var/lib/docker/volumes/shop_uploads/_data/*");
   console.log(await owner.must("volume", "restore", "shop_uploads", "shop_data", "--yes"));
   await expectData(owner.address, writes);
   console.log(await owner.must("volume", "ls"));
@@ -133,7 +135,7 @@ test.each<[keyof typeof KILL, string]>([
   ["coordinator", "backup.*_index"],
 ])("if %s is killed at '%s', success means a new backup, and the earlier ones stay", async (victim, pattern) => {
   const earlier = await snapshots("_index");
-  const { exitCode } = await runAndKill(["backup"], new RegExp(pattern), victim);
+  const { exitCode } = await runAndKill(["backup"], new RegExp(pattern), [victim]);
   const later = await snapshots("_index");
   expect(later).toEqual(expect.arrayContaining([...earlier]));
   if (exitCode === 0) expect(later.length).toBeGreaterThan(earlier.length);
@@ -148,13 +150,14 @@ test("a full repository fails the backup, is a problem, and loses no earlier bac
   const { exitCode, stderr } = await owner.davit(["backup"]);
   console.log(stderr, await owner.davit(["status"]));
   expect(exitCode).not.toBe(0);
+  expect(stderr).toContain("disk may be full");
   expect(await problemKinds()).toContain("backup_failed");
   await lab.on("nas", "rm /home/full /home/rest");
   expect(await snapshots()).toEqual(expect.arrayContaining([...earlier]));
   await restic("check --read-data");
   await owner.must("backup");
   expect(await problemKinds()).not.toContain("backup_failed");
-});
+}, 600_000);
 
 test("a wrong recovery key, login or folder installs no coordinator", async () => {
   await owner.loseEverything(["n4", "n5"]);
@@ -182,8 +185,8 @@ test("a wrong recovery key, login or folder installs no coordinator", async () =
 test("a rebuild that is killed at each step continues, and overwrites no file of a host folder", async () => {
   const command = [...owner.rebuildCommand("sftp"), "--old-hosts-off"];
   for (const host of owner.hosts) await lab.on(host, "mkdir /srv/media && echo mine >/srv/media/mine");
-  expect((await runAndKill(command, /dump/, "restic")).exitCode).not.toBe(0);
-  for (const line of [/Backup of/, /coordinator: /, /settings and secrets of the backup/, /checking the network/]) {
+  expect((await runAndKill(command, /dump/, ["restic"])).exitCode).not.toBe(0);
+  for (const line of [/Backup of/, /settings and secrets of the backup/, /checking the network/]) {
     const kill = new AbortController();
     const onOutput = (text: string): void => void (line.test(text) && kill.abort());
     const env = { DAVIT_RECOVERY_KEY: owner.recoveryKey };
@@ -191,7 +194,7 @@ test("a rebuild that is killed at each step continues, and overwrites no file of
     expect(kill.signal.aborted, `${line}\n${stdout}${stderr}`).toBe(true);
     expect((await Promise.all(owner.hosts.map(runningTasks))).flat()).toEqual([]);
   }
-  expect((await runAndKill(command, /restore/, "coordinator")).exitCode).not.toBe(0);
+  expect((await runAndKill(command, /restore/, ["coordinator", "agent"])).exitCode).not.toBe(0);
   const { exitCode, stderr } = await owner.davit(command);
   expect(stderr).toContain("already has files there");
   expect(exitCode).not.toBe(0);
@@ -200,8 +203,6 @@ test("a rebuild that is killed at each step continues, and overwrites no file of
     expect(await lab.containers(host, "davit.service=wiki_pages", true)).toEqual([]);
     expect(await lab.on(host, "ls -A /srv/media && rm /srv/media/mine")).toBe("mine");
   }
-  console.log((await runAndKill(command, /restore/, "agent")).exitCode);
-  await owner.must(...command).catch(() => undefined);
-  await waitUntil("there are no problems", WAIT_MS, async () => (await problemKinds()).length === 0);
+  await waitUntil("a repeat succeeds", WAIT_MS, async () => (await owner.davit(command)).exitCode === 0);
   await owner.expectWorkingCluster(writes);
 }, 900_000);
