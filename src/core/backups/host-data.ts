@@ -12,9 +12,8 @@ import type { SavedData } from "../model/cluster/cluster-backup.ts";
 import type { Service } from "../model/records.ts";
 import { isNodeLocalVolume } from "../model/services/service-spec.ts";
 import { type State, volumeByName } from "../model/world.ts";
+import { LOG_FOLDER } from "./cluster/data.ts";
 import { clusterBackupOf, entriesOf } from "./cluster/entries.ts";
-
-const LOG_FOLDER = "/var/log";
 
 /** A folder that several services write on the same nodes is listed once. Data counts once a task has been placed. */
 export function hostDataOf(state: State, services: readonly Service[]): readonly HostDataView[] {

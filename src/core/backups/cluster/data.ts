@@ -18,7 +18,7 @@ import { parseRepository } from "../../model/volumes/backup-repository.ts";
 import type { State } from "../../model/world.ts";
 import { LEFT_OUT, type LeftOutCause } from "./left-out.ts";
 
-const LOG_FOLDER = "/var/log";
+export const LOG_FOLDER = "/var/log";
 
 /** `node` is empty for data that is on no single node. */
 export type ClusterData = DataName & {
