@@ -67,6 +67,10 @@ async function runBackup(this: CliContext, flags: ClusterBackupFlags, file?: str
     printInfo(this, `warning: other users can read ${file}, because its file system does not support permissions`);
   if (json) printJson(this, { file: path, sizeBytes: bytes.length, ...manifest });
   else printResult(this, `wrote ${file}: ${describeBackup(manifest, bytes.length)}`);
+  printInfo(
+    this,
+    `note: the file ${file} has the keys to the cluster, and none of its data. To back up the data, run davit backup without a file`,
+  );
 }
 
 async function writeBackupToStdout(context: CliContext): Promise<void> {

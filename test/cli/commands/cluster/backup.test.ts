@@ -26,6 +26,7 @@ describe("davit backup", () => {
     const cwd = folder();
     const harness = new Harness({ client, cwd });
     expect(await harness.run("backup", "c.tar.gz")).toBe(0);
+    expect(harness.stderr).toContain("none of its data");
     expect(harness.stdout).toMatch(
       /^wrote c\.tar\.gz: \d+ kB, cluster cluster, revision \d+, davit \d+\.\d+\.\d+\S*\n$/,
     );
