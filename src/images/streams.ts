@@ -165,7 +165,7 @@ export async function* inParts<Part extends { readonly sizeBytes: number }>(
     for (const part of parts) {
       leftBytes = part.sizeBytes;
       yield [part, readPart()];
-      for await (const _skipped of readPart());
+      for await (const _ of readPart());
     }
     await chunks.next();
   } finally {

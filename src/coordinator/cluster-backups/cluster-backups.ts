@@ -2,6 +2,7 @@
 
 import type { ClusterBackupBackend } from "#api/backend/cluster-backups.ts";
 import { clusterBackupOf, entriesOf, snapshotsOf } from "#core/backups/cluster/entries.ts";
+import { accessError } from "#core/backups/cluster/login.ts";
 import { INDEX_LABEL, neededSnapshots } from "#core/backups/cluster/repository.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { chooseIndexNode } from "#core/commands/backups/cluster/plan-run.ts";
@@ -34,7 +35,13 @@ export function createClusterBackups(
     inspect: client.inspect,
     prepareRepository: async (settings) => {
       const target = targetOf(settings, INDEX_LABEL);
-      if ((await listRepository(client, target)) === undefined) await client.create(target, mainSiteNodes(queue.state));
+      try {
+        if ((await listRepository(client, target)) === undefined)
+          await client.create(target, mainSiteNodes(queue.state));
+      } catch (error) {
+        if (!(error instanceof DavitError) || error.code !== "unavailable" || error.hint !== undefined) throw error;
+        throw accessError(settings.repository, target.node.name, error.message.replace(`${target.node.name}: `, ""));
+      }
     },
     snapshotsOf: async (volume) => {
       const backup = clusterBackupOf(queue.state);

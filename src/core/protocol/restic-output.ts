@@ -114,7 +114,7 @@ export function describeResticFailure(errorOutput: string): string {
     .split("\n")
     .flatMap((line) => (line.startsWith("{") ? messageOf(line) : line).split("\n"))
     .map((line) => line.trim())
-    .filter((line) => line !== "" && !STACK_LINE_PATTERN.test(line));
+    .filter((line) => line !== "" && !STACK_LINE_PATTERN.test(line) && !line.includes("Warning: Permanently added"));
   const lockErrorLine = lines.find((line) => line.includes("already locked"));
   const lastLines = lines.slice(-MAX_ERROR_LINES);
   // After damaged data, restic reports further errors for each file that it could not write.

@@ -176,7 +176,7 @@ test("a wrong recovery key, login or folder installs no coordinator", async () =
   expect(results.map(({ exitCode }) => exitCode)).not.toContain(0);
   expect(results.map(({ stderr }) => stderr.split("davit: ")[1])).toEqual([
     expect.stringContaining("recovery key"),
-    expect.stringContaining("check the address and the login"),
+    expect.stringContaining("the server refuses the login"),
     expect.stringContaining("has no backup of a whole cluster"),
   ]);
   expect((await lab.shell("n4", "systemctl is-active davit")).exitCode).not.toBe(0);

@@ -116,7 +116,7 @@ function renderPreview({ data, imageCount }: ClusterBackupPreview): string {
   return [renderRows([...rows.toSorted(([a], [b]) => (a < b ? -1 : 1)), ["also", images]]), ...leftOut].join("\n");
 }
 
-async function runNow(context: CliContext, { to, force, json }: ClusterBackupFlags): Promise<void> {
+async function runNow(context: CliContext, { to, keyFile, force, json }: ClusterBackupFlags): Promise<void> {
   const client = await context.client();
   const { run, repository } = await client("POST /v1/cluster-backup/runs", { body: { force } });
   const progress = new ProgressLine(context);
@@ -141,7 +141,7 @@ async function runNow(context: CliContext, { to, force, json }: ClusterBackupFla
   if (to !== undefined && !json)
     printResult(
       context,
-      `Keep the recovery key (davit recovery-key) and the repository's login outside of the cluster. With them, this rebuilds everything on new hosts: davit init --from ${quoteWord(to)} HOST...`,
+      `Keep the recovery key (davit recovery-key) and the repository's login outside of the cluster. With them, this rebuilds everything on new hosts: davit init --from ${quoteWord(to)}${keyFile === undefined ? "" : ` --key-file ${quoteWord(keyFile)}`} HOST...`,
     );
 }
 

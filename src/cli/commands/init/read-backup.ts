@@ -2,7 +2,7 @@
 // state. The host runs restic, because this machine may have neither restic nor a way to the repository.
 
 import type { RebuildView, RepositoryLogin } from "#contract/cluster/backups.ts";
-import { loginVariables } from "#core/backups/cluster/login.ts";
+import { accessError, loginVariables } from "#core/backups/cluster/login.ts";
 import { INDEX_LABEL } from "#core/backups/cluster/repository.ts";
 import { isRepositoryMissing, isWrongPassword } from "#core/backups/volume-backups.ts";
 import { DavitError } from "#core/base/errors.ts";
@@ -94,7 +94,5 @@ function unreadableError(repository: string, target: string, reason: string): Da
     return new DavitError("not_found", `${repository} has no backup of a whole cluster`, {
       hint: `name the place that davit backup --to was given: it has a folder ${CLUSTER_FOLDER}. For the backups of single volumes, see davit help volume-backups`,
     });
-  return new DavitError("unavailable", `cannot read ${repository} from ${target}: ${reason}`, {
-    hint: "check the address and the login, then run the same command again",
-  });
+  return accessError(repository, target, reason);
 }

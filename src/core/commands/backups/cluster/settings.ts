@@ -140,7 +140,7 @@ function checkNames(
       );
     const { leftOut } = data.find((one) => namesOf(one).includes(name)) ?? {};
     if (include.includes(name) && leftOut !== undefined)
-      refuse(`${name} cannot be included: ${LEFT_OUT[leftOut].reason}`);
+      refuse(`${name} cannot be included: ${LEFT_OUT[leftOut].reason}`, "keep a copy of it in another way");
     if (exclude.includes(name) && name.startsWith("/") && all.some((one) => one.name === name && isInSavedFolder(one)))
       refuse(`${name} is inside another folder that is backed up`, "exclude that folder instead");
   }
