@@ -43,7 +43,10 @@ export async function backUpCluster(context: CliContext, flags: ClusterBackupFla
     const ended = await client("DELETE /v1/cluster-backup");
     return flags.json
       ? printJson(context, ended)
-      : printResult(context, `the cluster is no longer backed up. ${ended.repository} keeps the backups that it has`);
+      : printResult(
+          context,
+          `the cluster is no longer backed up. ${ended.repository} keeps the backups that it has, and davit sees them again after davit backup --to`,
+        );
   }
   if (changesSetting(flags)) {
     const view = await changeSetting(context, flags, before);
