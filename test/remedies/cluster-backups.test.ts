@@ -33,7 +33,18 @@ test("a new backup ends the problem of a run that has not ended for a day", asyn
 
 test("the remedy of a rehearsal makes it the real cluster", async () => {
   const serving = await serve({ model: shop().loseAllHosts().moveTo(HOSTS, false).restoreAllBut() });
-  await expectRemedyEnds(serving, "rebuild_incomplete", { choice: "--dismiss" });
+  await expectRemedyEnds(serving, "rebuild_incomplete", { choice: "--dismiss", answers: ["y"] });
+});
+
+test("a rehearsal goes on after the remedy for a missing folder, and while the old hosts are on", async () => {
+  const model = shop().loseAllHosts().moveTo(HOSTS, false).restoreAllBut("/srv/files");
+  model.apply(recordItem(model.item("/srv/files"), { state: "occupied", reason: "it has files" }));
+  const serving = await serve({ model });
+  await serving.client("DELETE /v1/restore-warnings");
+  expect((await problemOf(serving, "rebuild_incomplete")).summary).toBe("runs a rehearsal");
+  const declined = expectRemedyEnds(serving, "rebuild_incomplete", { choice: "--dismiss", answers: ["n"] });
+  await expect(declined).rejects.toThrow("still a rehearsal");
+  expect(model.rebuild.isRehearsal).toBe(true);
 });
 
 test("the remedy for a folder that has other files starts its service with them", async () => {

@@ -108,7 +108,7 @@ function rebuildProblems(subject: Subject, { isRehearsal, hasNodes, items }: Reb
     summary: "runs a rehearsal",
     reason: "its stacks were stopped, and it makes no backups, orders no certificates and sends no notifications",
     remedy:
-      "Start a stack with davit start. If this cluster is to replace the old one, switch that off, and run davit restore --dismiss.",
+      "Start a stack with davit start -p STACK. If this cluster is to replace the old one, switch that off, and run davit restore --dismiss.",
   });
   const waiting = items.filter(({ state }) => state !== "restored");
   return [

@@ -6,10 +6,10 @@ import { homedir } from "node:os";
 import { basename, join, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { parseBytes } from "#compose/values/values.ts";
-import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
+import { DavitError, type ErrorCode, ignoreNotFound, reasonOf } from "#core/base/errors.ts";
 import { parseStateBackupName } from "#core/model/cluster/state-backup.ts";
 import type { UnpackedBackup } from "#ports/restorer.ts";
-import { type CliContext, printInfo, printResult, printVerbatim } from "../../base/context.ts";
+import { askConfirmation, type CliContext, printInfo, printResult, printVerbatim } from "../../base/context.ts";
 import { booleanFlag, parsedFlag, stringFlag } from "../../base/flags.ts";
 import { connectTo, withSshHint } from "../../connection/connect.ts";
 import { restoreData } from "../../operations/install/restore-data.ts";
@@ -142,7 +142,11 @@ async function runRebuildStep(context: CliContext, step: string, file: string): 
   await waitUntilReady(context, service.dataDir);
 }
 
-async function dismissWarnings(context: CliContext, { from, dataDir, force }: Flags, file?: string): Promise<void> {
+async function dismissWarnings(
+  context: CliContext,
+  { from, dataDir, force, yes }: Flags,
+  file?: string,
+): Promise<void> {
   if ((file ?? from ?? dataDir) !== undefined || force)
     throw new DavitError(
       "invalid_input",
@@ -151,9 +155,23 @@ async function dismissWarnings(context: CliContext, { from, dataDir, force }: Fl
         hint: "restore first, read davit status, then run davit restore --dismiss",
       },
     );
-  const { unresolved } = await (await context.client())("DELETE /v1/restore-warnings");
+  const client = await context.client();
+  const { isRehearsal = false, items = [] } = (await client("GET /v1/rebuild").catch(ignoreNotFound)) ?? {};
+  const endsRehearsal = isRehearsal && items.every(({ state }) => state === "restored");
+  if (endsRehearsal && !yes) {
+    printInfo(context, "This ends the rehearsal: this cluster then replaces the old one, also in its backups.");
+    if (!(await askConfirmation(context, "Are the old hosts off?", "switch the old hosts off, then add --yes")))
+      throw new DavitError("conflict", "nothing was changed: this is still a rehearsal");
+  }
+  const { unresolved } = await client("DELETE /v1/restore-warnings");
   for (const title of unresolved) printInfo(context, `warning: the coordinator still lacks ${title}`);
-  printResult(context, "dismissed the warnings of the last restore");
+  if (!isRehearsal) return printResult(context, "dismissed the warnings of the last restore");
+  printResult(
+    context,
+    endsRehearsal
+      ? "the rehearsal has ended: backups, certificates and notifications are on"
+      : "no service waits for missing folders any longer. This is still a rehearsal",
+  );
 }
 
 /**

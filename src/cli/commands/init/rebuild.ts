@@ -137,7 +137,10 @@ export async function restoreData(
 }
 
 /** Waits for the services, and ends the rebuild. Throws if data is missing or a service does not run. */
-export async function finishRebuild(context: CliContext): Promise<{ readonly isRehearsal: boolean }> {
+export async function finishRebuild(
+  context: CliContext,
+  contextName: string,
+): Promise<{ readonly isRehearsal: boolean }> {
   const client = await context.client();
   const { items, isRehearsal = false } = await poll(context, {
     read: () => client("GET /v1/rebuild"),
@@ -145,6 +148,11 @@ export async function finishRebuild(context: CliContext): Promise<{ readonly isR
     isDone: (view) => !view.items.some(({ kind, state }) => kind === "host_folder" && state === "left_out"),
     timeoutMs: 3_000,
   });
+  if (isRehearsal)
+    printResult(
+      context,
+      `This is a rehearsal, so it makes no backups, orders no certificates and sends no notifications. The stacks are stopped, because they hold real secrets, and could send mail. To start one: davit --context ${contextName} start -p STACK`,
+    );
   const missing = items.filter(({ state }) => state !== "restored");
   const waits = ({ name, stack = name }: { readonly name: string; readonly stack?: string }): boolean =>
     missing.some((item) => (item.state === "pending" ? item.stacks.includes(stack) : item.services.includes(name)));

@@ -98,7 +98,7 @@ export async function initCluster(context: CliContext, flags: InitFlags, targets
     if (isDetached(context)) return;
     const standbys = newStandby === undefined ? [] : [newStandby];
     saveContext(env, name, standbys, sshFiles, (await (await client)("GET /v1/version")).clusterId);
-    const outcome = rebuild && (await finishRebuild(inCluster));
+    const outcome = rebuild && (await finishRebuild(inCluster, name));
     if (isDetached(context)) return;
     await printSummary(inCluster, plan, outcome);
     const warning = missingCoordinatorWarning(env, name, plan);
@@ -212,11 +212,7 @@ async function printSummary(
   { hosts, joining, cluster }: Plan,
   rebuild: { readonly isRehearsal: boolean } | undefined,
 ): Promise<void> {
-  if (rebuild?.isRehearsal === true)
-    return printResult(
-      context,
-      "The data is back. This is a rehearsal: the stacks are stopped, because they hold real secrets, and could send mail. Start one with davit start SERVICE. Backups, certificates and notifications stay off until davit restore --dismiss",
-    );
+  if (rebuild?.isRehearsal === true) return printResult(context, "The data is back.");
   const client = await context.client();
   const recovery = context.terminal.isTty.stdout
     ? describeRecoveryKey((await client("GET /v1/recovery")).key)

@@ -102,6 +102,12 @@ function loginOfFlags({ sshKey, secretEnv = [] }: LoginFlags): Pick<BackupSource
 export function rethrowWithFromFlagHint(command: string): (error: unknown) => never {
   return (error) => {
     if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
+    // Only the names of host folders and of the volumes of images have a slash.
+    if (command.includes("/"))
+      throw new DavitError(error.code, error.message, {
+        hint: "a host's folder or an image's volume returns with davit init --from. For its files alone, see 'Reading a backup without davit' in davit help recovery-states",
+        cause: error,
+      });
     const hints = [
       error.hint,
       `for the backups of a removed volume: davit volume ${command} --from PLACE, or deploy its stack again first, as a confined token must`,

@@ -176,10 +176,14 @@ export function recordItem(item: RebuildItem, result: Pick<RebuildItem, "state" 
   };
 }
 
-/** Ends the rebuild, and returns what has not come back. Throws `conflict` while data is still arriving. */
+/**
+ * Ends the rebuild, and returns what has not come back. A rehearsal that lacks data only gives that up: its end would
+ * turn on backups to the living cluster's repository. Throws `conflict` while data is still arriving.
+ */
 export function dismissRebuild(): Command<readonly string[]> {
   return (state) => {
-    const { hasNodes, items } = requireRebuild(state);
+    const rebuild = requireRebuild(state);
+    const { hasNodes, items } = rebuild;
     const arriving = items.find((item) => item.state === "pending" && item.reason === undefined);
     if (hasNodes !== true || arriving !== undefined)
       throw new DavitError("conflict", "cannot end the rebuild: its data is not back yet", {
@@ -187,6 +191,10 @@ export function dismissRebuild(): Command<readonly string[]> {
       });
     const { rebuild: _rebuild, ...cluster } = clusterOf(state);
     const missing = items.filter((item) => item.state !== "restored").map(describeItem);
+    if (rebuild.isRehearsal === true && missing.length > 0) {
+      const restored = items.filter((item) => item.state === "restored");
+      return outcomeOf(missing, [putCluster({ ...cluster, rebuild: { ...rebuild, items: restored } })]);
+    }
     return outcomeOf(
       missing,
       [putCluster(cluster)],
