@@ -43,14 +43,14 @@ test("a rehearsal goes on after the remedy for a missing folder, and while the o
   await serving.client("DELETE /v1/restore-warnings");
   expect((await problemOf(serving, "rebuild_incomplete")).summary).toBe("runs a rehearsal");
   const declined = expectRemedyEnds(serving, "rebuild_incomplete", { choice: "--dismiss", answers: ["n"] });
-  await expect(declined).rejects.toThrow("still a rehearsal");
+  await expect(declined).rejects.toThrow("nothing was changed");
   expect(model.rebuild.isRehearsal).toBe(true);
 });
 
 test("the remedy for a folder that has other files starts its service with them", async () => {
   const model = shop().loseAllHosts().moveTo(HOSTS).restoreAllBut("/srv/files");
   model.apply(recordItem(model.item("/srv/files"), { state: "occupied", reason: "it has files" }));
-  const output = await expectRemedyEnds(await serve({ model }), "rebuild_incomplete");
+  const output = await expectRemedyEnds(await serve({ model }), "rebuild_incomplete", { answers: ["y"] });
   expect([output, model.nodesOf("shop_web")]).toEqual([expect.stringContaining("/srv/files of n2"), ["h1"]]);
 });
 
@@ -67,4 +67,21 @@ test("the remedy for a volume that is not in the backup starts its service empty
   };
   await expectRemedyEnds(serving, "rebuild_incomplete", { choice: "forget", answers: ["y"], work });
   expect(model.nodesOf("shop_db")).toEqual(["h1"]);
+});
+
+test("while data returns, the status has no other remedy for its services and volumes", async () => {
+  const model = shop().loseAllHosts().moveTo(HOSTS);
+  model.run(120_000);
+  const { problems } = await (await serve({ model })).client("GET /v1/status");
+  expect(problems.map(({ kind }) => kind)).toEqual(["rebuild_incomplete", "rebuild_incomplete"]);
+});
+
+test("the remedy for a folder that the backup lacks gives up no data that the backup has", async () => {
+  const model = shop().compose("films", { app: on("n1", "/srv/films:/films") });
+  model.repository.bytes.set("/srv/films", 1e12);
+  model.loseAllHosts().moveTo(HOSTS).restoreAllBut("/srv/files");
+  model.apply(recordItem(model.item("/srv/files"), { state: "occupied", reason: "it has files" }));
+  await (await serve({ model })).client("DELETE /v1/restore-warnings");
+  model.run(10_000);
+  expect([model.nodesOf("films_app"), model.nodesOf("shop_web")]).toEqual([["h1"], []]);
 });

@@ -1,7 +1,7 @@
 // Finds the problems of the backups of the whole cluster, and those of a rebuild from them. Pure.
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
-import { describeItem } from "../facts/cluster/rebuild.ts";
+import { awaitedItemOf, describeItem } from "../facts/cluster/rebuild.ts";
 import type { ClusterBackup, StackBackup } from "../model/cluster/cluster-backup.ts";
 import type { Rebuild, RebuildItem } from "../model/cluster/rebuild.ts";
 import type { Cluster } from "../model/records.ts";
@@ -25,6 +25,15 @@ export function clusterBackupProblems(
       : []),
     ...(rebuild === undefined ? [] : rebuildProblems(subject, rebuild)),
   ];
+}
+
+/** The usual remedies for a service or a volume without a node would do harm while its data returns. */
+export function waitsForRebuild(rebuild: Rebuild | undefined, subject: Subject): boolean {
+  if (rebuild === undefined) return false;
+  if (subject.kind === "volume")
+    return rebuild.items.some(({ source, state }) => source === subject.name && state !== "restored");
+  const runsTasks = subject.kind === "service" || subject.kind === "job";
+  return runsTasks && (rebuild.hasNodes !== true || awaitedItemOf(rebuild, subject) !== undefined);
 }
 
 function runProblems(subject: Subject, backup: ClusterBackup, nowMs: number): readonly ClusterProblem[] {
@@ -115,7 +124,7 @@ function rebuildProblems(subject: Subject, { isRehearsal, hasNodes, items }: Reb
     ...(isRehearsal === true ? [rehearsal] : []),
     ...waiting.map((item) => {
       const severity = item.state === "pending" && item.reason === undefined ? "warning" : "error";
-      const details = { kind, severity, summary: `lacks ${describeItem(item)}`, ...explainItem(item) } as const;
+      const details = { kind, severity, summary: `waits for ${describeItem(item)}`, ...explainItem(item) } as const;
       return createProblem({ ...subject, stack: item.stacks[0] ?? "" }, details, `${item.node}:${item.source}`);
     }),
   ];
@@ -123,13 +132,13 @@ function rebuildProblems(subject: Subject, { isRehearsal, hasNodes, items }: Reb
 
 /** Says why an item is not back, and what to do. `davit init --from` prints the same. */
 export function explainItem(
-  item: Pick<RebuildItem, "kind" | "name" | "state" | "reason">,
+  item: Pick<RebuildItem, "kind" | "name" | "node" | "state" | "reason">,
 ): Pick<ClusterProblem, "reason" | "remedy"> {
-  const { kind, name, state, reason } = item;
+  const { kind, name, node, state, reason } = item;
   const giveUp = kind === "volume" ? `davit volume forget ${name}` : "davit restore --dismiss";
   if (state === "pending")
     return reason === undefined
-      ? { reason: "it is being restored", remedy: "Wait. The command davit init --from shows the progress." }
+      ? { reason: "it is being restored", remedy: "Wait: its stack starts by itself." }
       : { reason, remedy: `Remove the cause: davit keeps trying. To go on without this data, run ${giveUp}.` };
   if (state === "occupied")
     return {
@@ -144,6 +153,6 @@ export function explainItem(
     remedy:
       kind === "volume"
         ? `To start with an empty volume, as before you load a dump, run ${giveUp}. If it has backups of its own, run davit volume restore ${name} --node NODE.`
-        : `Put its files on the new host, or do without them. Then run ${giveUp}.`,
+        : `Put its files on the host that has replaced ${node}, or do without them. Then run ${giveUp}.`,
   };
 }

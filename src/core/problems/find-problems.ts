@@ -18,7 +18,7 @@ import type { ErrorsByRoute } from "../usage/route-errors.ts";
 import type { AgeMsOf } from "../volumes/data-advice.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
 import { channelProblems } from "./channels.ts";
-import { clusterBackupProblems } from "./cluster-backups.ts";
+import { clusterBackupProblems, waitsForRebuild } from "./cluster-backups.ts";
 import { controllerProblems } from "./controllers.ts";
 import { storageProblems, type StorageStatus } from "./coordinator.ts";
 import { type CoordinatorFacts, findRuntimeFailures, nodeProblems } from "./nodes.ts";
@@ -97,6 +97,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...tokenProblems(views.tokens, nowMs),
     ...grantProblems(views.tokens, views.stackGrants ?? [], nowMs),
   ]
+    .filter(({ subject }) => !waitsForRebuild(views.cluster?.rebuild, subject))
     .map((problem) => {
       const node = views.rootCauseNodeOf(problem);
       return node === undefined ? problem : { ...problem, causedByNode: { id: node.id, name: node.name } };

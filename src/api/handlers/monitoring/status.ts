@@ -50,8 +50,9 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
         (one) => stack === undefined || matchesStack(stack, one.stack),
       );
       const hostDataWithoutBackup = hostDataOf(state, services);
-      const { repository, lastRun } = clusterBackupOf(state) ?? {};
-      const lastAt = lastRun !== undefined && lastRun.failure === undefined && { lastAt: toIsoTime(lastRun.atMs) };
+      const { repository, lastRun, stacks = [] } = clusterBackupOf(state) ?? {};
+      const isComplete = lastRun?.failure === undefined && stacks.every(({ failure }) => failure === undefined);
+      const lastAt = lastRun !== undefined && isComplete && { lastAt: toIsoTime(lastRun.atMs) };
       const found = {
         problems,
         ...(repository !== undefined && { backup: { repository, ...lastAt } }),

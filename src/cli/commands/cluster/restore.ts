@@ -9,7 +9,7 @@ import { parseBytes } from "#compose/values/values.ts";
 import { DavitError, type ErrorCode, ignoreNotFound, reasonOf } from "#core/base/errors.ts";
 import { parseStateBackupName } from "#core/model/cluster/state-backup.ts";
 import type { UnpackedBackup } from "#ports/restorer.ts";
-import { askConfirmation, type CliContext, printInfo, printResult, printVerbatim } from "../../base/context.ts";
+import { type CliContext, printInfo, printResult, printVerbatim } from "../../base/context.ts";
 import { booleanFlag, parsedFlag, stringFlag } from "../../base/flags.ts";
 import { connectTo, withSshHint } from "../../connection/connect.ts";
 import { restoreData } from "../../operations/install/restore-data.ts";
@@ -25,6 +25,7 @@ import {
 } from "../../operations/install/service.ts";
 import { OPTIONS_FILE, renderOptions, restoredOptions, UNIT_NAME, flagsToArgs } from "../../operations/install/unit.ts";
 import { unpackBackup } from "./backup-file.ts";
+import { dismissRebuild } from "./dismiss-rebuild.ts";
 import { throwIfOtherMemberRuns } from "./other-member.ts";
 
 type Flags = {
@@ -156,22 +157,11 @@ async function dismissWarnings(
       },
     );
   const client = await context.client();
-  const { isRehearsal = false, items = [] } = (await client("GET /v1/rebuild").catch(ignoreNotFound)) ?? {};
-  const endsRehearsal = isRehearsal && items.every(({ state }) => state === "restored");
-  if (endsRehearsal && !yes) {
-    printInfo(context, "This ends the rehearsal: this cluster then replaces the old one, also in its backups.");
-    if (!(await askConfirmation(context, "Are the old hosts off?", "switch the old hosts off, then add --yes")))
-      throw new DavitError("conflict", "nothing was changed: this is still a rehearsal");
-  }
+  const rebuild = await client("GET /v1/rebuild").catch(ignoreNotFound);
+  if (rebuild !== undefined) return await dismissRebuild(context, rebuild, yes);
   const { unresolved } = await client("DELETE /v1/restore-warnings");
   for (const title of unresolved) printInfo(context, `warning: the coordinator still lacks ${title}`);
-  if (!isRehearsal) return printResult(context, "dismissed the warnings of the last restore");
-  printResult(
-    context,
-    endsRehearsal
-      ? "the rehearsal has ended: backups, certificates and notifications are on"
-      : "no service waits for missing folders any longer. This is still a rehearsal",
-  );
+  printResult(context, "dismissed the warnings of the last restore");
 }
 
 /**

@@ -7,7 +7,7 @@ import type { NodeId } from "../../base/ids.ts";
 import { ChangeSet } from "../../commands/base/change-set.ts";
 import { type Command, eventOf, outcomeOf, unchanged, type Update } from "../../commands/base/command.ts";
 import { findByNameOrId } from "../../commands/base/resolve.ts";
-import { describeItem, rebuildOf } from "../../facts/cluster/rebuild.ts";
+import { describeItem, itemsToGiveUp, rebuildOf } from "../../facts/cluster/rebuild.ts";
 import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { dataNodesOf, pinOf } from "../../facts/volumes/copies.ts";
 import type { ClusterBackup, DataName, RepositorySettings } from "../../model/cluster/cluster-backup.ts";
@@ -67,7 +67,7 @@ export function startRebuild({ successors, areOldHostsOff, ...settings }: Rebuil
   };
 }
 
-/** Returns the services that the rehearsal has stopped. All services follow their folders, also those of davit 0.3.0. */
+/** Returns the services that the rehearsal stops. All services follow their folders, also those of davit 0.3.0. */
 function setStopped(
   state: State,
   changeSet: ChangeSet,
@@ -177,8 +177,8 @@ export function recordItem(item: RebuildItem, result: Pick<RebuildItem, "state" 
 }
 
 /**
- * Ends the rebuild, and returns what has not come back. A rehearsal that lacks data only gives that up: its end would
- * turn on backups to the living cluster's repository. Throws `conflict` while data is still arriving.
+ * Returns the data that it gives up, and ends the rebuild if no other is missing. A rehearsal that lacked data goes on:
+ * its end would turn on backups to the living cluster's repository. Throws `conflict` while data is still arriving.
  */
 export function dismissRebuild(): Command<readonly string[]> {
   return (state) => {
@@ -190,11 +190,10 @@ export function dismissRebuild(): Command<readonly string[]> {
         hint: "run the command davit init --from again, which waits for it",
       });
     const { rebuild: _rebuild, ...cluster } = clusterOf(state);
-    const missing = items.filter((item) => item.state !== "restored").map(describeItem);
-    if (rebuild.isRehearsal === true && missing.length > 0) {
-      const restored = items.filter((item) => item.state === "restored");
-      return outcomeOf(missing, [putCluster({ ...cluster, rebuild: { ...rebuild, items: restored } })]);
-    }
+    const givenUp = itemsToGiveUp(items);
+    const [missing, rest] = [givenUp.map(describeItem), items.filter((item) => !givenUp.includes(item))];
+    if (missing.length > 0 && (rebuild.isRehearsal === true || itemsToGiveUp(rest).length > 0))
+      return outcomeOf(missing, [putCluster({ ...cluster, rebuild: { ...rebuild, items: rest } })]);
     return outcomeOf(
       missing,
       [putCluster(cluster)],
