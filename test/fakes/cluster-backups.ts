@@ -42,6 +42,11 @@ export class FakeClusterBackups implements ClusterBackupBackend {
     this.opened.push({ repository, login });
   };
 
+  readonly newestSnapshots: ClusterBackupBackend["newestSnapshots"] = async () => {
+    this.#open();
+    return new Map(this.#snapshots.map((snapshot) => [snapshot.label, snapshot]));
+  };
+
   readonly snapshotsOf = async (volume: string): Promise<readonly Snapshot[]> => {
     this.#open();
     return this.#snapshots.flatMap(({ label, ...snapshot }) => (label === volume ? snapshot : []));

@@ -125,6 +125,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
       arrivedBytes: () => 0,
       inspect: unreachable,
       prepareRepository: unreachable,
+      newestSnapshots: unreachable,
       snapshotsOf: unreachable,
     },
     stagingCleanup: nowhere,

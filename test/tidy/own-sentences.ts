@@ -23,6 +23,7 @@ export const SENTENCE_READERS: readonly string[] = [
   // These read the texts of other programs, which share some words with davit's.
   "src/function-build/unsupported.ts",
   "src/function-build/writes.ts",
+  "src/core/backups/cluster/login.ts",
   "src/core/backups/restic-errors.ts",
   "src/core/backups/volume-backups.ts",
   "src/core/facts/services/docker-errors.ts",

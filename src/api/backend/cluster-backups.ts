@@ -12,6 +12,8 @@ export type ClusterBackupBackend = {
   readonly inspect: (node: Node, source: string, signal?: AbortSignal) => Promise<DataFacts>;
   /** Opens the repository with this login, and creates it if there is none. */
   readonly prepareRepository: (settings: RepositorySettings) => Promise<void>;
+  /** Returns the newest backup of each volume in the cluster's repository, also of removed ones. */
+  readonly newestSnapshots: () => Promise<ReadonlyMap<string, Pick<Snapshot, "id" | "atMs">>>;
   /** Lists a volume's backups in the cluster's repository, oldest first. */
   readonly snapshotsOf: (volume: string) => Promise<readonly Snapshot[]>;
 };

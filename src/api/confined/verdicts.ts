@@ -81,6 +81,7 @@ export const CLUSTER_BACKUP_VERDICTS: Verdicts<Backend["clusterBackups"]> = {
   arrivedBytes: "refuse",
   inspect: "refuse",
   prepareRepository: "refuse",
+  newestSnapshots: "refuse",
   snapshotsOf: "refuse",
 };
 

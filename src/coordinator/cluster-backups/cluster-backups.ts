@@ -43,6 +43,13 @@ export function createClusterBackups(
         throw accessError(settings.repository, target.node.name, error.message.replace(`${target.node.name}: `, ""));
       }
     },
+    newestSnapshots: async () => {
+      const backup = clusterBackupOf(queue.state);
+      const listing = (backup && (await listRepository(client, targetOf(backup, INDEX_LABEL)))) ?? [];
+      const needed = neededSnapshots(listing);
+      const valid = listing.filter(({ id }) => needed.has(id)).sort((a, b) => a.atMs - b.atMs);
+      return new Map(valid.map((snapshot) => [snapshot.label, snapshot]));
+    },
     snapshotsOf: async (volume) => {
       const backup = clusterBackupOf(queue.state);
       if (backup === undefined) return [];

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import type { DavitClient } from "#client/types.ts";
 import { ENDPOINTS } from "#contract/api.ts";
 import { SSH_KEY_VARIABLE } from "#core/model/volumes/volume-backup.ts";
-import { BackedUpCluster, on } from "#test/fakes/backed-up-cluster.ts";
+import { BackedUpCluster, composeStack, on } from "#test/fakes/backed-up-cluster.ts";
 import { confinedTo } from "../confined/set-up.ts";
 import { refusal, serve } from "../serving.ts";
 
@@ -83,6 +83,30 @@ test("neither a preview nor a repository that cannot be opened changes the setti
   await client("POST /v1/cluster-backup/preview", { body });
   expect((await refusal(client("PATCH /v1/cluster-backup", { body }))).message).toBe("permission denied");
   expect(model.backup).toEqual(before);
+});
+
+test("a deployment learns of the backups of a removed volume, and a restore finds them after the next run", async () => {
+  const { client, model, backUp, backend } = await serveBackedUp();
+  const services = { db: on("n1", "db:/db") };
+  const look = () =>
+    client("POST /v1/stacks/{name}/earlier-backups", {
+      name: "shop",
+      body: { volumes: composeStack("shop", services).volumes },
+    });
+  expect(await look()).toEqual([]);
+  const { volume, volumePin } = model.state;
+  const [volumes, pins] = [new Map(volume), new Map(volumePin)];
+  volume.clear();
+  volumePin.clear();
+  await backUp();
+  expect(await look()).toMatchObject([{ hint: expect.stringContaining("restore shop_db --snapshot cc000001") }]);
+  backend.clusterRepository.error = "no answer";
+  expect(await look()).toEqual([]);
+  backend.clusterRepository.error = undefined;
+  for (const [id, record] of volumes) volume.set(id, record);
+  for (const [id, record] of pins) volumePin.set(id, record);
+  await client("POST /v1/volumes/{ref}/restore", { ...DB, body: {} });
+  expect([...model.state.volumeBackup.values()]).toMatchObject([{ run: { snapshot: "cc000001" } }]);
 });
 
 test("a confined token can neither list nor restore its volume's backups among the cluster's", async () => {

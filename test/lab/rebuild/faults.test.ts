@@ -92,6 +92,21 @@ test("the commands for volumes list and restore the backups of the cluster", asy
   console.log(await owner.must("volume", "ls"));
 });
 
+test("a deployment names the backup of a removed volume, and a restore brings it back", async () => {
+  const web = { image: `${lab.registry}/web:v1`, volumes: ["data:/data"] };
+  const file = { name: "blog", services: { web }, volumes: { data: {} } };
+  writeFileSync(join(owner.laptop.home, "compose.yaml"), JSON.stringify(file));
+  expect(await owner.must("deploy")).not.toContain("has a backup of it");
+  await owner.must("exec", "web", "sh", "-c", "echo first >/data/post");
+  await owner.must("backup");
+  await owner.must("down", "--volumes", "--yes");
+  await owner.must("backup");
+  expect(await owner.must("deploy")).toContain("has a backup of it");
+  await owner.must("volume", "restore", "blog_data");
+  expect(await owner.must("exec", "web", "sh", "-c", "cat /data/post")).toContain("first");
+  await owner.must("down", "--volumes", "--yes");
+});
+
 test("restic and the recovery key alone read the files", async () => {
   await restic("restore latest --host shop_uploads --target /tmp/uploads");
   expect((await lab.on("nas", "ls /tmp/uploads/_data")).split("\n")).toContain(String(writes.shop[0]));

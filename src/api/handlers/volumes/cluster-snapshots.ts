@@ -1,15 +1,19 @@
 // Finds a volume's backups among those of the whole cluster, for `davit volume snapshots` and `davit volume restore`.
 // The state that a confined token sees has no such backups.
 
+import type { EarlierBackupsView } from "#contract/volumes/backups.ts";
 import { clusterBackupOf, savedVolumeOf } from "#core/backups/cluster/entries.ts";
 import { backupRecordOf, isSameSnapshot } from "#core/backups/volume-backups.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
+import { answerWithin } from "../../backend/answer-within.ts";
 import type { Backend } from "../../backend/backend.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { volumeBackupView } from "../../views/volumes/backup-views.ts";
+
+const LISTING_TIMEOUT_MS = 10_000;
 
 export async function listClusterSnapshots(
   { backend, nodeQueries }: ApiDependencies,
@@ -39,12 +43,33 @@ export async function findClusterSnapshot(
   const [backup, volume] = [clusterBackupOf(state), findByNameOrId("volume", state.volume.values(), ref)];
   if (backup === undefined) return undefined;
   const source = { repository: backup.repository, volume: volume.name, password: "", isOfCluster: true } as const;
+  const hasOwn = (volume.backup ?? backupRecordOf(state, volume.id).usedSettings) !== undefined;
   if (requested === "latest") {
     const { snapshot } = savedVolumeOf(state, volume.name) ?? {};
-    return snapshot !== undefined && volumeBackupView(state, volume)?.isOfCluster ? { snapshot, source } : undefined;
+    if (snapshot !== undefined) return volumeBackupView(state, volume)?.isOfCluster ? { snapshot, source } : undefined;
+    // The state forgets a removed volume with the next run, but the repository keeps its backups.
+    const earlier = hasOwn ? undefined : (await backend.clusterBackups.newestSnapshots()).get(volume.name);
+    return earlier && { snapshot: earlier.id, source };
   }
-  const hasOwn = (volume.backup ?? backupRecordOf(state, volume.id).usedSettings) !== undefined;
   if (!hasOwn) return { snapshot: requested, source };
   const snapshots = await backend.clusterBackups.snapshotsOf(volume.name).catch(() => []);
   return snapshots.some(({ id }) => isSameSnapshot(id, requested)) ? { snapshot: requested, source } : undefined;
+}
+
+/** Names the new volumes that the cluster's repository has. A broken backup server must not hold up a deployment. */
+export async function findEarlierClusterBackups(
+  { backend, options }: ApiDependencies,
+  volumes: readonly string[],
+): Promise<readonly EarlierBackupsView[]> {
+  const backup = clusterBackupOf(backend.world().state);
+  if (backup === undefined || volumes.length === 0) return [];
+  const listing = backend.clusterBackups.newestSnapshots().catch(() => undefined);
+  const newest = await answerWithin(options.clock, LISTING_TIMEOUT_MS, listing, undefined);
+  return volumes.flatMap((volume) => {
+    const { id } = newest?.get(volume) ?? {};
+    if (id === undefined) return [];
+    const message = `the volume ${volume} is new, but ${backup.repository} has a backup of it. A deployment does not restore that`;
+    const hint = `to get that data, deploy, and then run davit volume restore ${volume} --snapshot ${id}`;
+    return { volume, result: "found", message, hint } as const;
+  });
 }

@@ -17,6 +17,7 @@ import { requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { encryptSecrets } from "../access/secrets.ts";
+import { findEarlierClusterBackups } from "./cluster-snapshots.ts";
 
 /** For all volumes together. A node may have to install restic first. */
 const SEARCH_TIMEOUT_MS = 60_000;
@@ -50,7 +51,16 @@ export async function findEarlierBackups(
       failureByRepository.set(source.repository, result);
     views.push(...[describeEarlierBackups(backend.world().state, source, result) ?? []].flat());
   }
-  return views;
+  const others = volumes.filter(
+    ({ name }) => !volumeExists(state, name) && !views.some(({ volume }) => volume === name),
+  );
+  return [
+    ...views,
+    ...(await findEarlierClusterBackups(
+      deps,
+      others.map(({ name }) => name),
+    )),
+  ];
 }
 
 async function listSnapshots(

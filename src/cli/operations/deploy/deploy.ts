@@ -66,7 +66,7 @@ export async function deployStack(
   const lifetime = await lifetimeQuery(client, flags.expires);
   printTargetCluster(context);
   // A preview is meant to start empty.
-  if (flags.expires === undefined && body.volumes.some(({ backup }) => backup !== undefined))
+  if (flags.expires === undefined && body.volumes.length > 0)
     await (await import("./earlier-backups.ts")).confirmEarlierBackups(context, body, flags);
   const warnAboutVolumes = await createVolumeWarner(context, stack);
   const query = { name: stack.name, partial: isPartial, ...(flags.pull === true ? { pull: true } : {}), ...lifetime };

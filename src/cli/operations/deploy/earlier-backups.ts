@@ -3,7 +3,6 @@
 import type { EarlierBackupsView } from "#contract/volumes/backups.ts";
 import { secretNamesOf } from "#core/backups/login.ts";
 import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
-import { isRestorableBeforeDeployment } from "#core/commands/backups/earlier-backups.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { askYesNo, type CliContext, printInfo } from "../../base/context.ts";
 
@@ -20,7 +19,9 @@ export async function confirmEarlierBackups(
   const { name } = stack;
   const client = await context.client();
   const existing = new Set((await client("GET /v1/volumes")).map((volume) => volume.name));
-  const volumes = stack.volumes.filter((volume) => isRestorableBeforeDeployment(volume) && !existing.has(volume.name));
+  const volumes = stack.volumes.filter(
+    (volume) => !volume.external && volume.perReplica !== true && !existing.has(volume.name),
+  );
   if (volumes.length === 0) return;
   const needed = new Set(volumes.flatMap(({ backup }) => (backup ? [backup.password, ...secretNamesOf(backup)] : [])));
   const body = { volumes, secrets: (stack.secrets ?? []).filter((secret) => needed.has(secret.name)) };
