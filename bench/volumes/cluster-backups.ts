@@ -89,9 +89,9 @@ function backUp(lab: Lab, volumeCount: number, fill: string): Promise<Backup> {
 }
 
 function timeRebuild(lab: Lab, { repository, recoveryKey }: Backup): Promise<number> {
-  const argv = ["init", "--from", repository, "--key-file", lab.identityPath, `root@${lab.ip("n1")}`];
+  const argv = ["init", "--from", repository, "--key-file", lab.identityPath, ...CONSENT, "--old-hosts-off"];
   const env = { DAVIT_RECOVERY_KEY: recoveryKey };
-  return onFreshHost(lab, ({ must }) => timed(() => must([...argv, ...CONSENT, "--old-hosts-off"], { env })));
+  return onFreshHost(lab, ({ must }) => timed(() => must([...argv, `root@${lab.ip("n1")}`], { env })));
 }
 
 async function restoreByHand(lab: Lab, { must }: Laptop, { repository, recoveryKey }: Backup): Promise<void> {
