@@ -102,7 +102,7 @@ test("a deployment names the backup of a removed volume, and a restore brings it
   await owner.must("down", "--volumes", "--yes");
   await owner.must("backup");
   expect(await owner.must("deploy")).toContain("has a backup of it");
-  await owner.must("volume", "restore", "blog_data");
+  await owner.must("volume", "restore", "blog_data", "--yes");
   expect(await owner.must("exec", "web", "sh", "-c", "cat /data/post")).toContain("first");
   await owner.must("down", "--volumes", "--yes");
 });
