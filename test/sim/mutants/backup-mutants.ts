@@ -34,16 +34,16 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: "a rebuild places a service while other data of its stack is still arriving",
     invariant: "B5",
-    in: "rebuildWaitReason",
-    find: "stacks.includes(service.stack ?? name)",
+    in: "awaitedItemOf",
+    find: "stacks.includes(stack)",
     replace: "services.includes(name)",
   },
   {
     name: "a rebuild starts a service on a folder that has other files",
     invariant: "B5",
-    in: "rebuildWaitReason",
-    find: 'itemState !== "restored" && services.includes(name)',
-    replace: 'itemState === "left_out" && services.includes(name)',
+    in: "awaitedItemOf",
+    find: 'state !== "restored" && services.includes(name)',
+    replace: 'state === "left_out" && services.includes(name)',
   },
   {
     name: "a rebuild runs the versions that were deployed after a stack was saved",
