@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { ClusterBackupView } from "#contract/cluster/backups.ts";
-import { backupAdvice, dataWithoutBackup, stackBackupOf } from "#dashboard/model/cluster-backups.ts";
+import { stackBackupOf } from "#dashboard/model/cluster-backups.ts";
 
 const AT = "2027-01-01T03:00:00.000Z";
 const DATA = { kind: "volume", name: "db", node: "n1", bytes: 20 } as const;
@@ -34,23 +34,4 @@ test.each([
   ["backing up", { stack: "other" }, { run: { id: "a", since: AT } }],
 ])("a stack's backup can have the state '%s'", (label, changes, view) => {
   expect(summaryOf(changes, view)?.status[1]).toBe(label);
-});
-
-test("the data without a backup includes host folders and an image's volumes, which link to their service", () => {
-  const place = { path: "/data", service: "shop_db", nodes: ["n1", "n2"] };
-  const hostDataWithoutBackup = (["host_folder", "image_volume"] as const).map((kind) => ({ ...place, kind }));
-  expect(dataWithoutBackup(["shop_files"], { problems: [], controllers: [], hostDataWithoutBackup })).toEqual([
-    { label: "shop_files", page: "volumes", name: "shop_files" },
-    { label: "/data on n1 and n2", page: "services", name: "shop_db" },
-    { label: "shop_db:/data", page: "services", name: "shop_db" },
-  ]);
-  expect(dataWithoutBackup(["shop_files"], undefined)).toHaveLength(1);
-});
-
-test("the advice asks for a repository only if there is none, and says that it takes an admin", () => {
-  expect(backupAdvice({}, false)).toEqual({
-    text: "An admin can back up everything with",
-    command: "davit backup --to REPOSITORY",
-  });
-  expect(backupAdvice({ backup: { repository: "/mnt/nas" } }, true).command).toBe("davit backup --include NAME");
 });

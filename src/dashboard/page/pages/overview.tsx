@@ -7,7 +7,6 @@ import { formatBytes } from "#core/base/format-bytes.ts";
 import { type Cluster, problemsOf } from "../../model/cluster.ts";
 import { displayName, groupServices, stackStatus } from "../../model/stacks.ts";
 import { problemTone, serviceStatus, type Status } from "../../model/status.ts";
-import { DataWithoutBackup } from "../components/cluster-backups.tsx";
 import {
   Badge,
   Bar,
@@ -22,6 +21,7 @@ import {
   useShowMore,
   RelativeTime,
 } from "../components/components.tsx";
+import { DataWithoutBackup } from "../components/data-without-backup.tsx";
 import { NodeCards } from "../components/node-cards.tsx";
 import { Notices } from "../components/notices.tsx";
 import { RouteLinks, useRoutes } from "../components/routes.tsx";
