@@ -6,7 +6,8 @@ import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { askYesNo, type CliContext, printInfo } from "../../base/context.ts";
 
-const NOTE_AFTER_MS = 1_000;
+/** The look usually takes about a second. */
+const NOTE_AFTER_MS = 2_000;
 /** An older coordinator cannot look. The deployment reports the other errors itself, and with their place in the file. */
 const UNREPORTED_ERRORS: ReadonlySet<ErrorCode> = new Set(["not_found", "forbidden", "invalid_input"]);
 
