@@ -441,9 +441,9 @@ test.each([
 test.each([true, false])("`volume backup` shows how much it has read (terminal: %s)", async (isTerminal) => {
   const serving = await shop();
   const cli = new Harness({ client: serving.client, isTerminal });
+  const startedMs = cli.nowMs;
   const done = cli.run("volume", "backup", "shop_data", "--to", "/mnt/nas");
   const run = await waitForPendingRun(serving);
-  const startedMs = cli.nowMs;
   serving.backend.progressOfBackups = { doneBytes: 2 ** 30, totalBytes: 3 * 2 ** 30 };
   await vi.waitFor(() => expect(cli.stderr).toMatch(/shop_data: backing up, 1(\.0)? GiB of 3(\.0)? GiB read/), 20_000);
   await serving.backend.mutate((state) => recordBackup({ ...run, ...MADE, description: "all is new" })(state));
