@@ -6,7 +6,7 @@ import { OpenAPIHono } from "@hono/zod-openapi";
 import { scopesOfToken } from "#auth/roles.ts";
 import { UserTokenCache, invalidTokenError } from "#auth/user-tokens.ts";
 import { type Contract, ENDPOINTS } from "#contract/api.ts";
-import { PERSON_HEADER } from "#contract/base/constants.ts";
+import { BACKUP_HEADER, PERSON_HEADER } from "#contract/base/constants.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { findCluster } from "#core/model/world.ts";
 import packageJson from "../../package.json" with { type: "json" };
@@ -30,6 +30,7 @@ import { ipv6Handlers } from "./handlers/network/ipv6.ts";
 import { networkHandlers } from "./handlers/network/networks.ts";
 import { nodeHandlers } from "./handlers/nodes/nodes.ts";
 import { configHandlers } from "./handlers/services/configs.ts";
+import { dataRollbackHandlers } from "./handlers/services/data-rollbacks.ts";
 import { jobHandlers } from "./handlers/services/jobs.ts";
 import { rolloutHandlers } from "./handlers/services/rollouts.ts";
 import { serviceHandlers } from "./handlers/services/services.ts";
@@ -120,6 +121,7 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
     ...ipv6Handlers(deps),
     ...limitHandlers(deps),
     ...stackHandlers(deps),
+    ...dataRollbackHandlers(deps),
     ...accessHandlers(deps),
     ...grantHandlers(deps),
     ...ingressHandlers(deps),
@@ -158,7 +160,7 @@ function addAuthAndLimits(app: OpenAPIHono<ApiEnv>, deps: ApiDependencies): void
       issuerKeyCount = size;
       const actor = await authenticate(c, deps, tokenCache);
       if (transport === "tcp") releases.push(limits.acquireForToken(actor));
-      c.set("actor", actor);
+      c.set("actor", { ...actor, ...backupChoiceOf(c) });
       await next();
     } finally {
       for (const release of releases) release();
@@ -194,6 +196,13 @@ async function authenticate(
 function personOf({ req }: ApiContext): string | undefined {
   const person = unescape(req.header(PERSON_HEADER) ?? "");
   return /^\P{C}{1,128}$/u.test(person) ? person : undefined;
+}
+
+function backupChoiceOf({ req }: ApiContext): Pick<Actor, "backup"> {
+  const backup = req.header(BACKUP_HEADER);
+  if (backup === undefined) return {};
+  if (backup === "skip" || backup === "report") return { backup };
+  throw new DavitError("invalid_input", `invalid header ${BACKUP_HEADER}: it must be skip or report`);
 }
 
 type Issue = { readonly path: readonly PropertyKey[]; readonly message: string };

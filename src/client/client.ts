@@ -5,6 +5,7 @@
 import type { ResponseOf } from "#contract/api.ts";
 import type { EventView, ProgressView } from "#contract/cluster/system.ts";
 import type { JoinProgress, JoinResult, NodeView } from "#contract/nodes/nodes.ts";
+import type { UpdateBackupView } from "#contract/services/data-rollbacks.ts";
 import type { LogLine, LogMessage, LogNote } from "#contract/services/tasks.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { DavitError } from "#core/base/errors.ts";
@@ -24,6 +25,7 @@ import {
   NODE_TIMEOUT_MS,
 } from "./transport.ts";
 import type { CallRoute, DavitClient, LogQuery } from "./types.ts";
+import { sendAfterBackup } from "./update-backup.ts";
 
 /** Delays between attempts to reconnect to the event stream. The last delay repeats. */
 const RECONNECT_DELAYS_MS: readonly number[] = [200, 1_000, 2_000, 5_000];
@@ -91,7 +93,7 @@ export function createClient(target: ClientTarget | readonly ClientTarget[], opt
   const waits = { nowMs: () => performance.now(), pause, onWait: options.onWait };
   const only = transports.length === 1 ? transports[0] : undefined;
   const transport = withRateLimitWait(only ?? createFailoverTransport(transports, waits), waits);
-  const callRoute: CallRoute = (route, ...[input = {}, { ifMatch } = {}]) => {
+  const callRoute: CallRoute = (route, ...[input = {}, { ifMatch, backup } = {}]) => {
     const { body, ...rest } = input as Readonly<Record<string, unknown>> & Query;
     const [method = "", pattern = ""] = route.split(" ");
     const headers = ifMatch === undefined ? {} : { "if-match": `"${ifMatch}"` };
@@ -100,17 +102,27 @@ export function createClient(target: ClientTarget | readonly ClientTarget[], opt
     const request = {
       method: method as ApiRequest["method"],
       path: pathOf(pattern, rest),
-      headers,
       ...timeout,
       ...(route === "GET /v1/nodes/{ref}/state" && { waitsForNode: true as const }),
     };
-    return transport.json(body === undefined ? request : { ...request, body }) as Promise<ResponseOf<typeof route>>;
+    const send = (more: object): Promise<unknown> =>
+      transport.json({ ...request, headers: { ...headers, ...more }, ...(body !== undefined && { body }) });
+    const answer = method === "GET" ? send({}) : sendAfterBackup(send, backupReaderOf(transport), backup);
+    return answer as Promise<ResponseOf<typeof route>>;
   };
   return Object.assign(callRoute, {
     ...streamMethods(transport),
     ...hostMethods(transport),
     ...containerMethods(transport),
   });
+}
+
+function backupReaderOf(transport: Transport): (name: string) => Promise<UpdateBackupView> {
+  return (name) =>
+    transport.json({
+      method: "GET",
+      path: pathOf("/v1/stacks/{name}/update-backup", { name }),
+    }) as Promise<UpdateBackupView>;
 }
 
 /**
@@ -168,8 +180,14 @@ function containerMethods(transport: Transport) {
   return {
     exec: (ref, query) =>
       openExec(transport, pathOf("/v1/tasks/{ref}/exec", { ref, ...commandParameters(query) }), "exec"),
-    runOneOff: (ref, query, errorPrefix) =>
-      openExec(transport, pathOf("/v1/services/{ref}/run", { ref, ...commandParameters(query) }), errorPrefix),
+    runOneOff: (ref, query, errorPrefix, { backup } = {}) => {
+      const path = pathOf("/v1/services/{ref}/run", { ref, ...commandParameters(query) });
+      return sendAfterBackup(
+        (headers) => openExec(transport, path, errorPrefix, headers),
+        backupReaderOf(transport),
+        backup,
+      );
+    },
     copyFiles: (ref, query, errorPrefix) =>
       openExec(transport, pathOf("/v1/tasks/{ref}/files", { ref, ...query }), errorPrefix),
     connect: (ref, port) => openExec(transport, pathOf("/v1/tasks/{ref}/connect", { ref, port }), `port ${port}`),

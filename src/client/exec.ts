@@ -72,8 +72,13 @@ export function commandParameters({ argv, entrypoint, env, tty, workingDir, ...r
 }
 
 /** Rejects with DavitError if the server refuses the stream. Messages of later errors start with `errorPrefix`. */
-export async function openExec(transport: Transport, path: string, errorPrefix: string): Promise<ExecStream> {
-  const headers = { ...upgradeHeaders(), [ACK_HEADER]: "1" };
+export async function openExec(
+  transport: Transport,
+  path: string,
+  errorPrefix: string,
+  moreHeaders: Readonly<Record<string, string>> = {},
+): Promise<ExecStream> {
+  const headers = { ...moreHeaders, ...upgradeHeaders(), [ACK_HEADER]: "1" };
   const { socket, head } = await transport.upgrade({ method: "GET", path, headers }).catch((error: unknown) => {
     if (!(error instanceof DavitError) || error.code !== "timeout") throw error;
     // The coordinator answers only after the task's node has, so the silence may be that node's.

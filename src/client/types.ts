@@ -8,6 +8,7 @@ import type { LogMessage, LogQuery } from "#contract/services/tasks.ts";
 import type { AcceptedRisk, VolumeView } from "#contract/volumes/volumes.ts";
 import type { ExecQuery, ExecStream, OneOffQuery } from "./exec.ts";
 import type { ServerEvent } from "./sse.ts";
+import type { BackupWatcher } from "./update-backup.ts";
 
 export type { LogQuery };
 
@@ -17,11 +18,14 @@ export type { LogQuery };
  */
 export type IfMatch = { readonly ifMatch?: number };
 
+/** For a change that needs a backup of its stack first. By default the call waits for that, for up to two minutes. */
+export type BackupOption = { readonly backup?: BackupWatcher | "skip" };
+
 /** `input` is optional if the route has no required input. */
 type Arguments<R extends JsonRoute> =
   Readonly<Record<never, never>> extends RouteInput<R>
-    ? [input?: RouteInput<R>, options?: IfMatch]
-    : [input: RouteInput<R>, options?: IfMatch];
+    ? [input?: RouteInput<R>, options?: IfMatch & BackupOption]
+    : [input: RouteInput<R>, options?: IfMatch & BackupOption];
 
 /**
  * Calls an endpoint by its route: `client("GET /v1/services/{ref}", { ref: "shop_web" })`. A failed call rejects with
@@ -90,7 +94,7 @@ export interface DavitClient extends CallRoute {
   ): AsyncIterable<ServerEvent>;
   exec(ref: string, query: ExecQuery): Promise<ExecStream>;
   /** Runs a one-off container of a service. The messages of the stream's errors start with `errorPrefix`. */
-  runOneOff(ref: string, query: OneOffQuery, errorPrefix: string): Promise<ExecStream>;
+  runOneOff(ref: string, query: OneOffQuery, errorPrefix: string, options?: BackupOption): Promise<ExecStream>;
   /** Streams a tar archive from a path in a task's container, or into a directory there. */
   copyFiles(
     ref: string,

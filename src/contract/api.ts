@@ -21,6 +21,7 @@ import * as ipv6 from "./network/ipv6.ts";
 import * as networks from "./network/networks.ts";
 import * as nodes from "./nodes/nodes.ts";
 import * as configs from "./services/configs.ts";
+import * as dataRollbacks from "./services/data-rollbacks.ts";
 import * as images from "./services/images.ts";
 import * as jobs from "./services/jobs.ts";
 import * as rollouts from "./services/rollouts.ts";
@@ -45,6 +46,7 @@ const CONTRACT = {
   ...ipv6,
   ...limits,
   ...stacks,
+  ...dataRollbacks,
   ...access,
   ...grants,
   ...images,

@@ -261,7 +261,7 @@ function createMonitoring(input: ComponentsInput, context: ControllerContext, ge
 function createBackupsOfCluster(
   input: ComponentsInput,
   context: ControllerContext,
-  { clusterBackupClient: client, slots }: ReturnType<typeof createHostOperations>,
+  { clusterBackupClient: client, volumeStore: store, slots }: ReturnType<typeof createHostOperations>,
   { encryptedState }: Recovery,
 ): ReturnType<typeof createClusterBackups> {
   const shared = sharedDependencies(input);
@@ -269,6 +269,7 @@ function createBackupsOfCluster(
     ...shared,
     blobs: input.blobs,
     client,
+    store,
     slots,
     encryptedState,
     decrypt: (encrypted) => decrypt(input.secretKey, encrypted),

@@ -4,8 +4,10 @@
 import type { ClusterBackupBackend } from "#api/backend/cluster-backups.ts";
 import { clusterBackupOf, findSaved, heldAfter, isTooLarge } from "#core/backups/cluster/entries.ts";
 import { DavitError } from "#core/base/errors.ts";
+import type { NewCode } from "#core/commands/backups/cluster/new-code.ts";
 import { dataByStack, imagesToSave, planStack, type StackPlan } from "#core/commands/backups/cluster/plan-run.ts";
 import { finishRun, prepareIndex, recordStack } from "#core/commands/backups/cluster/run-results.ts";
+import type { BackupAttempt } from "#core/commands/backups/cluster/update-backups.ts";
 import type { Update } from "#core/commands/base/command.ts";
 import type { ClusterBackup, RepositorySettings, SavedData, StackEntry } from "#core/model/cluster/cluster-backup.ts";
 import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
@@ -23,6 +25,11 @@ export class FakeClusterBackups implements ClusterBackupBackend {
   /** While this is set, each access to the repository fails with it. */
   error: string | undefined;
   readonly opened: RepositorySettings[] = [];
+  /** The updates for which a backup was begun. */
+  readonly updates: NewCode[] = [];
+  /** While this is set, the backup before an update does not end, and has this trouble. */
+  delay: string | undefined;
+  readonly #attempts = new Map<string, BackupAttempt>();
   readonly #snapshots: (Snapshot & { readonly label: string })[] = [];
   readonly #model: WorldModel;
 
@@ -36,6 +43,26 @@ export class FakeClusterBackups implements ClusterBackupBackend {
   readonly arrivedBytes = (): number => 0;
 
   readonly inspect: ClusterBackupBackend["inspect"] = async (_node, source) => this.#factsOf(source);
+
+  readonly updateBackupOf = (stack: string): BackupAttempt | undefined => this.#attempts.get(stack);
+
+  readonly beginUpdateBackup = (newCode: NewCode): void => {
+    this.updates.push(newCode);
+    this.#attempts.set(newCode.stack, { versions: [], doneBytes: 0, totalBytes: DEFAULT_BYTES });
+  };
+
+  readonly waitForUpdateBackup = async (stack: string): Promise<void> => {
+    const { state } = this.#model;
+    const [attempt, backup] = [this.#attempts.get(stack), clusterBackupOf(state)];
+    if (attempt === undefined || attempt.ageMs !== undefined || backup === undefined) return;
+    if (this.delay !== undefined) return void this.#attempts.set(stack, { ...attempt, trouble: this.delay });
+    const plan = planStack(this.#model.world(), stack, dataByStack(state, backup).get(stack) ?? [], false);
+    const trouble = this.error ?? (plan.kind === "proceed" ? undefined : plan.reason);
+    const entry = plan.kind === "proceed" && trouble === undefined ? this.#save(backup, plan) : undefined;
+    this.#attempts.set(stack, { ...attempt, ageMs: 0, trouble, entry });
+  };
+
+  readonly endUpdateBackup = (stack: string): void => void this.#attempts.delete(stack);
 
   readonly prepareRepository = async ({ repository, login }: RepositorySettings): Promise<void> => {
     this.#open();

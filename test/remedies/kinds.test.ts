@@ -30,6 +30,7 @@ const KINDS: Readonly<Record<ClusterProblem["kind"], Coverage>> = {
   service_degraded: { endedIn: "services" },
   service_rolled_back: { because: "it takes a corrected version", shownIn: "services" },
   deployment_failed: { endedIn: "services" },
+  data_rollback_waiting: { because: RETRIES },
   service_answers_errors: { endedIn: "services" },
   service_adopted: { endedIn: "restore" },
   service_in_maintenance: { endedIn: "services" },

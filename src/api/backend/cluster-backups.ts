@@ -1,10 +1,22 @@
 // Defines what the API needs for the backups of the whole cluster, besides the state.
 
+import type { NewCode } from "#core/commands/backups/cluster/new-code.ts";
+import type { BackupAttempt } from "#core/commands/backups/cluster/update-backups.ts";
 import type { DataFacts, RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
 import type { Node } from "#core/model/records.ts";
 import type { BackupProgress, Snapshot } from "#core/model/volumes/volume-backup.ts";
 
-export type ClusterBackupBackend = {
+export type UpdateBackupBackend = {
+  /** Returns the backup for which an update of the stack waits. */
+  readonly updateBackupOf: (stack: string) => BackupAttempt | undefined;
+  readonly beginUpdateBackup: (newCode: NewCode) => void;
+  /** Resolves when that backup has ended, and at the latest after `timeoutMs`. */
+  readonly waitForUpdateBackup: (stack: string, timeoutMs: number) => Promise<void>;
+  /** Cancels it, or forgets its result. */
+  readonly endUpdateBackup: (stack: string) => void;
+};
+
+export type ClusterBackupBackend = UpdateBackupBackend & {
   /** Returns what the active run is doing. */
   readonly activity: () => (Partial<BackupProgress> & { readonly step: string; readonly message?: string }) | undefined;
   /** Returns how much has arrived of the items that a rebuild is restoring just now. */

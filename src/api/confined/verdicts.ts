@@ -80,6 +80,11 @@ export const CLUSTER_BACKUP_VERDICTS: Verdicts<Backend["clusterBackups"]> = {
   activity: "refuse",
   arrivedBytes: "refuse",
   inspect: "refuse",
+  // Only a change of the token's own stack leads to these.
+  updateBackupOf: "pass",
+  beginUpdateBackup: "pass",
+  waitForUpdateBackup: "pass",
+  endUpdateBackup: "pass",
   prepareRepository: "refuse",
   newestSnapshots: "refuse",
   snapshotsOf: "refuse",

@@ -18,6 +18,7 @@ import type { ApiDependencies } from "./dependencies.ts";
 import { problemResponse } from "./errors.ts";
 import { openapiRoute } from "./openapi.ts";
 import type { ReceivedBody } from "./request-body.ts";
+import { commitAfterBackups } from "./update-backups.ts";
 import type { ViewCache } from "./view-cache.ts";
 
 /** A validated request to one endpoint. */
@@ -235,7 +236,7 @@ export function mutate<Result>(
 ): Promise<MutationResult<Result>> {
   const recorded = recordDeployments(command);
   const withPerson: Command<Result> = (state, context) => recorded(state, { ...context, person: actor.person });
-  return deps.backend.mutate(withAudit(actor.name, action, withPerson, subject));
+  return commitAfterBackups(deps, actor, withAudit(actor.name, action, withPerson, subject));
 }
 
 /** Writes an audit entry for an action that does not run through `mutate`. */

@@ -16,6 +16,10 @@ const REFUSED_RENEWAL: Refusal = {
   ...REFUSED_WHOLE_CLUSTER,
   reason: "only admins renew certificates before their time",
 };
+const REFUSED_CLUSTER_BACKUPS: Refusal = {
+  ...REFUSED_WHOLE_CLUSTER,
+  reason: "this request restores a backup of the whole cluster",
+};
 const REFUSED_SHARED_SECRET: Refusal = {
   reason: "this command is for secrets that stacks share",
   hint: (pattern) => {
@@ -141,6 +145,9 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | Refusal>> = {
   "POST /v1/services/{ref}/update": ALLOWED,
   "GET /v1/stacks": ALLOWED,
   "PUT /v1/stacks/{name}": ALLOWED,
+  "GET /v1/stacks/{name}/update-backup": ALLOWED,
+  "GET /v1/stacks/{name}/data-rollback": REFUSED_CLUSTER_BACKUPS,
+  "POST /v1/stacks/{name}/data-rollback": REFUSED_CLUSTER_BACKUPS,
   "GET /v1/stacks/{name}": ALLOWED,
   "GET /v1/stacks/{name}/project": ALLOWED,
   "GET /v1/stacks/{name}/deployments": ALLOWED,

@@ -15,6 +15,8 @@ export type Actor = {
   readonly name: string;
   /** Who uses the socket, as their client says. */
   readonly person?: string | undefined;
+  /** What the request wants if it needs a backup first: none, or a refusal while that runs. By default it waits. */
+  readonly backup?: "skip" | "report" | undefined;
   readonly scopes: readonly string[];
 };
 

@@ -10,7 +10,7 @@ import { EXIT } from "./exit-codes.ts";
 
 const POLL_INTERVAL_MS = 300;
 /** How long a command retries while the coordinator is unreachable. A restart takes only seconds. */
-const RECONNECT_TIMEOUT_MS = 60_000;
+export const RECONNECT_TIMEOUT_MS = 60_000;
 
 type PollOptions<Value> = {
   readonly read: () => Promise<Value>;
@@ -112,7 +112,7 @@ export function withOperationNote(error: unknown, { operation, progressCommand }
   });
 }
 
-function isTransient(error: unknown): boolean {
+export function isTransient(error: unknown): boolean {
   return error instanceof DavitError && (error.code === "unavailable" || error.code === "timeout");
 }
 

@@ -95,6 +95,8 @@ export type ErrorKind =
   | "no_suitable_node"
   /** A replica or a one-off container would be a second server on the directory of a database. */
   | "shared_database"
+  /** The stack is being backed up before its update. The first detail names it. */
+  | "backup_pending"
   /** A backup was refused, because a new or empty volume could displace earlier backups. */
   | "backup_refused"
   /** Like `backup_refused`, where the backups are those of an earlier volume with the same name. */
@@ -191,3 +193,9 @@ export const PERSON_HEADER = "davit-person";
 
 /** What a stack records of its env files. The limits keep the cluster's record small. */
 export const RECORDED_ENV_LIMITS = { files: 20, variables: 500, nameChars: 100 } as const;
+
+/**
+ * For a request that needs a backup of its stack first. `skip` goes on without one. `report` starts it, and refuses the
+ * request with the kind `backup_pending` until it is done.
+ */
+export const BACKUP_HEADER = "davit-backup";

@@ -73,6 +73,7 @@ const clusterProblemSchema = z
       taskId: optional(text),
     }),
     problemVariant("deployment_failed", {}),
+    problemVariant("data_rollback_waiting", {}),
     problemVariant("service_answers_errors", {
       /** The routes whose answers nearly all have a 5xx status, each as host and path. */
       routes: z.array(text),

@@ -30,31 +30,31 @@ const stackDetailSchema = z
   .openapi("StackDetail");
 export type StackDetailView = Infer<typeof stackDetailSchema>;
 
+export const deployStepSchema = z.object({
+  kind: z.enum(["create", "update", "remove", "unchanged"]),
+  subject: z.object({ kind: z.enum(["service", "volume", "network", "secret", "config"]), name: text }),
+  /** For example "image web:v1 → web:v2, replicas 2 → 3". */
+  description: text,
+  /** The type of the event that the step emits. Absent for `unchanged`. */
+  eventType: optional(text),
+  replacesTasks: z.boolean(),
+  /** How healthy tasks are replaced, as far as that is known now. */
+  order: optional(
+    z.object({
+      kind: z.enum(["start-first", "stop-first"]),
+      reason: text,
+      overrulesFile: z.boolean(),
+      holdsRequests: z.boolean(),
+    }),
+  ),
+});
+
 const deploySchema = z
   .object({
     stack: text,
     revision: integer,
     dryRun: z.boolean(),
-    steps: z.array(
-      z.object({
-        kind: z.enum(["create", "update", "remove", "unchanged"]),
-        subject: z.object({ kind: z.enum(["service", "volume", "network", "secret", "config"]), name: text }),
-        /** For example "image web:v1 → web:v2, replicas 2 → 3". */
-        description: text,
-        /** The type of the event that the step emits. Absent for `unchanged`. */
-        eventType: optional(text),
-        replacesTasks: z.boolean(),
-        /** How healthy tasks are replaced, as far as that is known now. */
-        order: optional(
-          z.object({
-            kind: z.enum(["start-first", "stop-first"]),
-            reason: text,
-            overrulesFile: z.boolean(),
-            holdsRequests: z.boolean(),
-          }),
-        ),
-      }),
-    ),
+    steps: z.array(deployStepSchema),
     warnings: z.array(text),
     /**
      * The stack's version counter, for use in If-Match. Absent if the stack does not exist. A dry run returns the

@@ -5,6 +5,7 @@ import { isRepositoryMissing, isWrongPassword } from "#core/backups/volume-backu
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { DataFacts, ListedSnapshot } from "#core/model/cluster/cluster-backup.ts";
 import type { Node } from "#core/model/records.ts";
+import type { FolderSwap } from "#core/protocol/cluster-backup-calls.ts";
 import type { MomentOutcome, MomentRequest, MomentStep } from "#core/protocol/moment-calls.ts";
 import type { ByteStream } from "#images/streams.ts";
 import { runToCompletion, type VolumeOperations } from "../agent-client/volume-operations.ts";
@@ -25,6 +26,9 @@ export type ClusterBackupClient = {
   /** Creates the repository in a format that all `nodes` can read. */
   readonly create: (target: BackupTarget, nodes: readonly Node[]) => Promise<void>;
   readonly inspect: (node: Node, source: string, signal?: AbortSignal) => Promise<DataFacts>;
+  /** Returns why the folder cannot be exchanged, if it cannot. */
+  readonly clearIncomingFolder: (node: Node, source: string) => Promise<string | undefined>;
+  readonly swapFolder: (node: Node, request: FolderSwap) => Promise<{ readonly keptAs?: string }>;
   readonly openMoment: (node: Node, request: MomentRequest, signal?: AbortSignal) => MomentSession;
   /** Returns the ID of the new snapshot. The target's node must reach the repository by itself, as for `load`. */
   readonly store: (target: BackupTarget, tags: readonly string[], bytes: ByteStream) => Promise<string>;
@@ -44,6 +48,9 @@ export function createClusterBackupClient(client: RepositoryClient, operations: 
       await client.init(target, await client.newestCommonFormat(nodes));
     },
     inspect: (node, source, signal) => operations.call(node, "inspectData", { source }, { signal }),
+    clearIncomingFolder: async (node, source) =>
+      (await operations.call(node, "clearIncomingFolder", { source })).obstacle,
+    swapFolder: (node, request) => operations.call(node, "swapFolder", request),
     openMoment: (node, request, signal) => {
       const input = new PassThrough();
       const holding = operations.stream(node, "holdMoment", request, { input, signal });

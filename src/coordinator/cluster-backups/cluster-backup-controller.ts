@@ -44,7 +44,7 @@ const WAIT_INTERVAL_MS = 1_000;
 const MAX_ATTEMPTS = 3;
 
 export type ClusterBackupInput = ClusterKeys &
-  Pick<IndexInput, "blobs" | "encryptedState"> & {
+  Pick<IndexInput, "blobs" | "encryptedState" | "unrecordedSnapshots"> & {
     readonly client: ClusterBackupClient;
     readonly slots: NodeSlots;
     readonly commandContext: () => CommandContext;
@@ -251,6 +251,7 @@ export class ClusterBackupController extends Controller {
       ...this.#input,
       queue,
       run: active,
+      nowMs: () => clock.nowMs(),
       targetOf: (label) => this.#targetOf(backup, node, label, active.abort.signal),
       list: () => this.#list(active, backup, node),
       onStep: (step) => void (active.activity = { step }),

@@ -1,11 +1,12 @@
 // Creates the controllers for the backups of the whole cluster, and answers the API's questions that need a node.
 
-import type { ClusterBackupBackend } from "#api/backend/cluster-backups.ts";
+import type { ClusterBackupBackend, UpdateBackupBackend } from "#api/backend/cluster-backups.ts";
 import { clusterBackupOf, entriesOf, snapshotsOf } from "#core/backups/cluster/entries.ts";
 import { accessError } from "#core/backups/cluster/login.ts";
 import { INDEX_LABEL, neededSnapshots } from "#core/backups/cluster/repository.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { chooseIndexNode } from "#core/commands/backups/cluster/plan-run.ts";
+import { updateSnapshotsOf } from "#core/commands/backups/cluster/update-backups.ts";
 import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import type { RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
@@ -13,15 +14,22 @@ import { clusterTargetOf } from "../volumes/backup-targets.ts";
 import type { BackupTarget } from "../volumes/clients/repository-client.ts";
 import { listRepository } from "./client.ts";
 import { ClusterBackupController, type ClusterBackupInput } from "./cluster-backup-controller.ts";
+import { DataRollbackController, type DataRollbackInput } from "./data-rollback-controller.ts";
 import { RebuildController, type RebuildInput } from "./rebuild-controller.ts";
+import { UpdateBackupController } from "./update-backup-controller.ts";
 
 export function createClusterBackups(
   context: ControllerContext,
-  input: ClusterBackupInput & RebuildInput,
+  input: Omit<ClusterBackupInput, "unrecordedSnapshots"> & RebuildInput & DataRollbackInput,
 ): { readonly backend: ClusterBackupBackend; readonly controllers: readonly Controller[] } {
   const { queue, worldOf } = context;
   const { client } = input;
-  const [backups, rebuild] = [new ClusterBackupController(context, input), new RebuildController(context, input)];
+  const updates = new UpdateBackupController(context, input);
+  const backups = new ClusterBackupController(context, {
+    ...input,
+    unrecordedSnapshots: () => updates.unrecordedSnapshots,
+  });
+  const rebuild = new RebuildController(context, input);
   const targetOf = (settings: RepositorySettings, label: string): BackupTarget => {
     const index = chooseIndexNode(worldOf(queue.state), settings.repository);
     if (index.kind === "proceed") return clusterTargetOf({ ...input, state: queue.state }, settings, index.node, label);
@@ -33,6 +41,7 @@ export function createClusterBackups(
     activity: () => backups.activity,
     arrivedBytes: () => rebuild.arrivedBytes,
     inspect: client.inspect,
+    ...updateBackendOf(updates),
     prepareRepository: async (settings) => {
       const target = targetOf(settings, INDEX_LABEL);
       try {
@@ -59,9 +68,22 @@ export function createClusterBackups(
         throw new DavitError("unavailable", `${backup.repository} no longer has the cluster's backups`, {
           hint: "check that its disk is mounted",
         });
-      const valid = new Set([...neededSnapshots(listing), ...entriesOf(backup).flatMap(snapshotsOf)]);
+      const valid = new Set([
+        ...neededSnapshots(listing),
+        ...entriesOf(backup).flatMap(snapshotsOf),
+        ...updateSnapshotsOf(queue.state),
+      ]);
       return (await (await client.open(target)).run("listSnapshots", {})).filter(({ id }) => valid.has(id));
     },
   };
-  return { backend, controllers: [backups, rebuild] };
+  return { backend, controllers: [backups, rebuild, updates, new DataRollbackController(context, input)] };
+}
+
+function updateBackendOf(updates: UpdateBackupController): UpdateBackupBackend {
+  return {
+    updateBackupOf: (stack) => updates.attemptOf(stack),
+    beginUpdateBackup: (newCode) => updates.begin(newCode),
+    waitForUpdateBackup: (stack, timeoutMs) => updates.waitFor(stack, timeoutMs),
+    endUpdateBackup: (stack) => updates.end(stack),
+  };
 }

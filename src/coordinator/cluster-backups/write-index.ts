@@ -13,6 +13,7 @@ import {
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { imagesToSave } from "#core/commands/backups/cluster/plan-run.ts";
 import { prepareIndex, type RunRef } from "#core/commands/backups/cluster/run-results.ts";
+import { expireUpdateBackups, updateSnapshotsOf } from "#core/commands/backups/cluster/update-backups.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { ClusterBackup, ListedSnapshot, SavedImage } from "#core/model/cluster/cluster-backup.ts";
 import { blobsOf, shortReference, type StoredImage } from "#core/model/services/image.ts";
@@ -33,6 +34,9 @@ export type IndexInput = {
   /** Lists the repository. Rejects if this cluster must not write there. */
   readonly list: () => Promise<readonly ListedSnapshot[]>;
   readonly onStep: (step: string) => void;
+  /** Returns the snapshots of updates that no record names yet, or undefined while some are being written. */
+  readonly unrecordedSnapshots: () => readonly string[] | undefined;
+  readonly nowMs: () => number;
 };
 
 /** Returns the warnings. */
@@ -51,7 +55,11 @@ export async function writeIndex(input: IndexInput): Promise<readonly string[]> 
   const after = await list();
   if (newestIndex(after)?.id !== index)
     throw new DavitError("unavailable", "the repository does not list the new index");
-  const expired = expiredSnapshots(after);
+  await queue.commit(expireUpdateBackups(input.nowMs()));
+  const unrecorded = input.unrecordedSnapshots();
+  // The next run removes them.
+  const expired =
+    unrecorded === undefined ? [] : expiredSnapshots(after, [...unrecorded, ...updateSnapshotsOf(queue.state)]);
   if (expired.length === 0) return warnings;
   onStep("the removal of old backups");
   try {

@@ -3,7 +3,7 @@
 import { sidecarsByMainId } from "../facts/services/sidecars.ts";
 import { tiesVolumes } from "../facts/volumes/copies.ts";
 import { tasksUsingTransfer } from "../facts/volumes/volume-transfers.ts";
-import type { Task } from "../model/records.ts";
+import type { ServiceVersion, Task } from "../model/records.ts";
 import { isClusterImage } from "../model/services/image.ts";
 import { isJobMode } from "../model/services/service-spec.ts";
 import type { VolumeTransfer } from "../model/volumes/volume-transfer.ts";
@@ -15,13 +15,16 @@ import { withImageDigest } from "./assignments.ts";
 export function imagesForMove(state: State, transfer: VolumeTransfer): readonly PrepareImageRequest[] {
   const requests = interruptedTasksOf(state, transfer).flatMap(({ serviceId, specVersion }) => {
     const version = state.serviceVersion.get(versionKey(serviceId, specVersion));
-    if (version === undefined) return [];
-    const { container, resolvedFrom } = withImageDigest(version.spec.template.container, version.imageDigest);
-    const { image, pullPolicy } = container;
-    const mayPull = pullPolicy !== "never" || isClusterImage(image);
-    return { image, mayPull, ...(resolvedFrom && { isDigestOfTag: true as const }) };
+    return version === undefined ? [] : imageRequestOf(version);
   });
   return [...new Map(requests.map((request) => [request.image, request])).values()];
+}
+
+export function imageRequestOf({ spec, imageDigest }: ServiceVersion): PrepareImageRequest {
+  const { container, resolvedFrom } = withImageDigest(spec.template.container, imageDigest);
+  const { image, pullPolicy } = container;
+  const mayPull = pullPolicy !== "never" || isClusterImage(image);
+  return { image, mayPull, ...(resolvedFrom && { isDigestOfTag: true as const }) };
 }
 
 /** A sidecar and its main task move together, whichever of them mounts the volume. */

@@ -41,6 +41,7 @@ const VERDICTS: { readonly [Field in keyof Cluster]-?: Verdict<NonNullable<Clust
   backup: ADMINS_ONLY,
   rebuild: ADMINS_ONLY,
   origin: ADMINS_ONLY,
+  dataRollbacks: ADMINS_ONLY,
   keptHostnames: ADMINS_ONLY,
   encryption: ADMINS_ONLY,
   meshPort: ADMINS_ONLY,

@@ -3,6 +3,7 @@
 
 import type { VersionSource } from "#contract/services/service-spec.ts";
 import type { ServiceId, WallMs } from "../base/ids.ts";
+import type { StackEntry } from "./cluster/cluster-backup.ts";
 import type { PublishedPort } from "./network/published-port.ts";
 import type { NetworkSpec, ServiceMode } from "./services/service-spec.ts";
 
@@ -34,6 +35,23 @@ export type Deployment = {
   readonly outcome: DeploymentOutcome;
   /** The names of the services that made it fail. */
   readonly failedServices?: readonly string[];
+  /** The backups of the data that it had written when new code came, oldest first. */
+  readonly backups?: readonly UpdateBackup[];
+};
+
+/** Notes that new code was let at a stack's data, and how the data was before. */
+export type UpdateBackup = {
+  readonly id: string;
+  readonly atMs: number;
+  /** The ID of the one from before the first attempt at this update. It is its own for a first attempt. */
+  readonly firstId: string;
+  /** Identifies the new images and migrations of all those attempts. */
+  readonly code: readonly string[];
+  readonly repository: string;
+  /** Absent if the update went on without a backup. */
+  readonly entry?: StackEntry;
+  /** Set once the stack's data has been rolled back. */
+  readonly isUndone?: true;
 };
 
 export type VersionRef = { readonly id: ServiceId; readonly version: number };

@@ -11,6 +11,7 @@ import type { LimitSetting } from "./access/limits.ts";
 import type { RegistryLogin } from "./access/registry-login.ts";
 import type { Secret, SecretValue } from "./access/secret.ts";
 import type { ClusterBackup, ClusterOrigin } from "./cluster/cluster-backup.ts";
+import type { DataRollback } from "./cluster/data-rollback.ts";
 import type { NotificationChannel } from "./cluster/notification-channel.ts";
 import type { Rebuild } from "./cluster/rebuild.ts";
 import type { RestoreRecord } from "./cluster/restore.ts";
@@ -102,6 +103,7 @@ export type Cluster = {
   /** Present from `davit init --from` until all data is back, or until the user dismisses its warnings. */
   readonly rebuild?: Rebuild;
   readonly origin?: ClusterOrigin;
+  readonly dataRollbacks?: readonly DataRollback[];
   /** The unused volumes of stacks whose lost changes the user has dismissed. A lost version may have written to them. */
   readonly possiblyUsedVolumeIds?: readonly VolumeId[];
   /** The names of removed objects that other, confined stacks cannot take without a grant. */

@@ -25,6 +25,7 @@ import {
   type TaskSets,
   taskSetsOf,
 } from "./rollout/task-sets.ts";
+import { stopForDataRollback } from "./tasks/data-rollback.ts";
 import { changedFolderPins } from "./tasks/folder-pins.ts";
 import { changedImageVolumePins } from "./tasks/image-volume-pins.ts";
 import { hostnamesToKeep } from "./tasks/kept-hostnames.ts";
@@ -184,6 +185,7 @@ function priorityOf({ state }: World, { id, version }: Service): number {
 function planService(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRunTime: NextRunTime): void {
   const { service, rollout, tasks } = snapshot;
   if (isJobMode(service.mode)) return planJob(builder, snapshot, nextRunTime);
+  if (builder.view.waitsForDataRollback(snapshot)) return stopForDataRollback(builder, snapshot);
   const stepCountBefore = builder.steps.length;
   const slotSets = slotsOf(builder.view, snapshot);
   const countedSlots = slotSets.currentSlots.filter((slot) => countsForRollout(builder.view, snapshot, slot));

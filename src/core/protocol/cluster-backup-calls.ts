@@ -28,7 +28,20 @@ export type ClusterResticOperations = {
   checkRepository: { input: object; result: null };
 };
 
-export type ClusterBackupOperations = { inspectData: { request: DataSource; result: DataFacts } };
+export type FolderSwap = DataSource & { readonly keepAs: string };
+
+export type ClusterBackupOperations = {
+  inspectData: { request: DataSource; result: DataFacts };
+  /** Deletes what has arrived beside a host's folder, and says why that folder cannot be renamed, if it cannot. */
+  clearIncomingFolder: { request: DataSource; result: { readonly obstacle?: string } };
+  /** Renames a host's folder, and puts the one that has arrived in its place. */
+  swapFolder: { request: FolderSwap; result: { readonly keptAs?: string } };
+};
+
+/** Returns the place where a backup arrives beside a host's folder. */
+export function incomingFolderOf(path: string): string {
+  return `${path}.davit-incoming`;
+}
 
 /** The name of the one file in a snapshot of `storeStream`. */
 export const STREAM_FILE = "stream";

@@ -31,8 +31,10 @@ export function blockVolumesUntilReported(backup: State, reports: NodeReports, a
   const moves = [...state.volumeTransfer.values()].flatMap(({ id, volumeIds, from, to }) =>
     from === undefined ? [] : [{ id, volumeIds, to }],
   );
+  // A rollback of data that was running then must not replace the data of today.
+  const { dataRollbacks: _rollbacks, ...stored } = clusterOf(state);
   const cluster = {
-    ...clusterOf(state),
+    ...stored,
     ...(moves.length > 0 && { unfinishedMoves: [...unfinishedMovesOf(state), ...moves] }),
   };
   const changes: Change[] = [
@@ -51,9 +53,9 @@ export function blockVolumesUntilReported(backup: State, reports: NodeReports, a
   );
   for (const volume of state.volume.values()) {
     const [{ id }, hasRetention] = [volume, volumesWithRetention.includes(volume)];
-    const stored = state.volumeBackup.get(id) ?? (hasRetention ? { id } : undefined);
-    if (stored !== undefined)
-      changes.push({ op: "put", kind: "volumeBackup", record: restoredBackupRecord(stored, hasRetention) });
+    const record = state.volumeBackup.get(id) ?? (hasRetention ? { id } : undefined);
+    if (record !== undefined)
+      changes.push({ op: "put", kind: "volumeBackup", record: restoredBackupRecord(record, hasRetention) });
   }
   const nodesWithoutReport = nodes.filter(({ id }) => !reports.has(id));
   const notes = [...adoption.notes];

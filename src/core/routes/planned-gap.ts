@@ -1,6 +1,7 @@
 // Decides whether requests and connections wait while a service has no ready task. They do so only in a gap that davit
 // has made itself and expects to end: an update, a restart, a rollback or a move. It uses committed records only. Pure.
 
+import { dataRollbackOf, isInterrupting } from "../facts/cluster/data-rollbacks.ts";
 import { isStoredAsLost } from "../facts/nodes/nodes.ts";
 import { isPausedByFailure } from "../facts/services/rollouts.ts";
 import { listensForConnections } from "../facts/services/served-ports.ts";
@@ -55,6 +56,7 @@ export function plannedGapOf(state: State, service: Service, tasks: readonly Tas
   );
   const isPlanned =
     stopping.length > 0 ||
+    (wanted.length === 0 && isInterrupting(dataRollbackOf(state, service.stack))) ||
     ((expected.length > 0 || wanted.length === 0) && isChanging(state, service)) ||
     expected.some((task) => isStartingAfterGap(state, task, tasks));
   return isPlanned ? { stoppingTaskIds: stopping.map(({ id }) => id).sort() } : undefined;

@@ -56,6 +56,12 @@ export class SimBackupClient implements ClusterBackupClient {
   readonly inspect: ClusterBackupClient["inspect"] = (node, source, signal) =>
     this.#call({ node, signal }, (operation) => this.#input.nodes.inspect(operation, source));
 
+  readonly clearIncomingFolder: ClusterBackupClient["clearIncomingFolder"] = (node, source) =>
+    this.#call({ node }, (operation) => this.#input.nodes.clearIncomingFolder(operation, source));
+
+  readonly swapFolder: ClusterBackupClient["swapFolder"] = (node, request) =>
+    this.#call({ node }, (operation) => this.#input.nodes.swapFolder(operation, request));
+
   readonly openMoment: ClusterBackupClient["openMoment"] = (node, request, signal) => {
     const operation = this.#operationOn(node);
     const [input, output] = [new Mailbox<boolean>(), new Mailbox<MomentStep | MomentOutcome>()];

@@ -5,7 +5,12 @@ import { DavitError } from "#core/base/errors.ts";
 import type { DataFacts } from "#core/model/cluster/cluster-backup.ts";
 import type { SnapshotResult } from "#core/model/volumes/volume-backup.ts";
 import type { SnapshotRequest } from "#core/protocol/backup-calls.ts";
-import { type InPlaceRestore, isHostPath } from "#core/protocol/cluster-backup-calls.ts";
+import {
+  type FolderSwap,
+  incomingFolderOf,
+  type InPlaceRestore,
+  isHostPath,
+} from "#core/protocol/cluster-backup-calls.ts";
 import {
   MAX_PAUSE_MS,
   type MomentFailure,
@@ -155,6 +160,24 @@ export class NodeBackups {
     }
     operation.log(`has restored ${source} from ${snapshot}`);
     return "restored";
+  }
+
+  clearIncomingFolder({ host }: NodeOperation, source: string): undefined {
+    this.#data.moveFolder(host, incomingFolderOf(source));
+    for (const key of this.#arrivals.keys())
+      if (key.startsWith(`${host.name} ${incomingFolderOf(source)} `)) this.#arrivals.delete(key);
+  }
+
+  async swapFolder(operation: NodeOperation, { source, keepAs }: FolderSwap): Promise<{ readonly keptAs?: string }> {
+    const { host } = operation;
+    const exists = (path: string): boolean => this.#data.find(host, path) !== undefined;
+    if (exists(incomingFolderOf(source))) {
+      if (!exists(keepAs)) this.#data.moveFolder(host, source, keepAs);
+      await operation.spend(COPY_MS);
+      this.#data.moveFolder(host, incomingFolderOf(source), source);
+    } else if (!exists(keepAs) || !exists(source))
+      throw new DavitError("conflict", "the new data is not there any more", { kind: "staged_data_missing" });
+    return exists(keepAs) ? { keptAs: keepAs } : {};
   }
 
   #requireMoment(host: Host, id: string): Moment {

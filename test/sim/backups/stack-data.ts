@@ -50,6 +50,13 @@ export class StackData extends VolumeModel {
     return this.find(host, source) ?? [];
   }
 
+  /** Without `to`, it deletes the folder. A container that has mounted it goes on writing to the same files. */
+  moveFolder(host: Host, from: string, to?: string): void {
+    const files = this.find(host, from);
+    this.#folders.delete(`${host.name} ${from}`);
+    if (files !== undefined && to !== undefined) this.#folders.set(`${host.name} ${to}`, files);
+  }
+
   /** Pauses the containers that write to the sources. The result resumes them, and says whether the same ones run. */
   pause(host: Host, sources: readonly string[], limitMs: number): () => boolean {
     const writers = (): ReadonlySet<string> =>

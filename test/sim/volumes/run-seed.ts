@@ -76,7 +76,8 @@ function randomStack(name: string, chance: SeededRandom): StackSpec {
 type MoreControllers = (
   context: ControllerContext,
   lifetime: Lifetime,
-  shared: Pick<ClusterBackupInput, "slots" | "commandContext" | "decrypt" | "recoveryKey">,
+  shared: Pick<ClusterBackupInput, "slots" | "commandContext" | "decrypt" | "recoveryKey"> &
+    Pick<SimVolumeClients, "store">,
 ) => readonly Controller[];
 
 /** Returns a function that gives the clients of the coordinator that started last. */
@@ -103,7 +104,7 @@ export function addVolumeControllers(
       fileCheckTimes,
     );
     clients.stagingCleanup = stagingCleanup;
-    return [...all, ...more(context, lifetime, { ...shared, slots })];
+    return [...all, ...more(context, lifetime, { ...shared, slots, store: clients.store })];
   };
   return () => clients;
 }

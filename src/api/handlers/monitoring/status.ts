@@ -15,6 +15,7 @@ import { matchesStack } from "#core/model/services/stack-name.ts";
 import { findCluster, versionKey } from "#core/model/world.ts";
 import { causingNodeOf } from "#core/problems/causing-node.ts";
 import { pushShortfallBytes } from "#core/problems/coordinator.ts";
+import { dataRollbackProblems } from "#core/problems/data-rollbacks.ts";
 import { deploymentProblems } from "#core/problems/deployments.ts";
 import { type ClusterViews, findProblems } from "#core/problems/find-problems.ts";
 import { placementProblems } from "#core/problems/placement.ts";
@@ -131,6 +132,7 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     placementProblems: [
       ...placementProblems(world, deps.backend.nowMs()),
       ...deploymentProblems(world.state, deps.backend.nowMs()),
+      ...dataRollbackProblems(world, deps.backend.nowMs()),
       ...sharedDatabaseProblems(world.state, (id, place) => deps.backend.knownDatabase?.(id, place)),
     ],
     runs: [...world.state.run.values()],

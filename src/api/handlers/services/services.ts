@@ -20,6 +20,7 @@ import { deployOneService } from "#core/commands/stacks/deploy-one-service.ts";
 import type { DeployResult } from "#core/commands/stacks/deploy-stack.ts";
 import { withLifetime } from "#core/commands/stacks/previews.ts";
 import { keptReplicaDataWarnings } from "#core/commands/volumes/kept-volumes.ts";
+import { dataRollbackAdvice, newerDataWarning } from "#core/facts/cluster/update-backups.ts";
 import { specOf } from "#core/facts/services/current-version.ts";
 import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
 import { rollbackWarnings } from "#core/facts/stacks/rollback-warnings.ts";
@@ -127,6 +128,7 @@ function writeHandlers(deps: ApiDependencies) {
       const ref = authorizeService(deps, actor, "service.rollback", params.ref);
       const service = findService(deps, ref);
       const before = specOf(deps.backend.world().state, service);
+      const undo = dataRollbackAdvice(deps.backend.world().state, service.stack);
       const command = rollbackService({ ref, ifMatch, targetVersion: body.to });
       const { result } = await mutate(deps, actor, "service.rollback", command);
       const { state } = deps.backend.world();
@@ -134,6 +136,7 @@ function writeHandlers(deps: ApiDependencies) {
         ...(service.version === result.version ? [alreadyBackNote(result)] : []),
         ...rollbackWarnings(before, specOf(state, result)),
         ...editedFileWarnings(state, [result]),
+        ...(undo === undefined ? [] : [newerDataWarning(undo)]),
       ];
       return { ...toView(deps, result), ...(warnings.length > 0 && { warnings }) };
     },

@@ -2,6 +2,7 @@
 
 import { editsAfterLastVersion } from "#core/commands/checks/check-edited-files.ts";
 import { rollbackCommandFor } from "#core/commands/stacks/rollback-stack.ts";
+import { dataRollbackAdvice } from "#core/facts/cluster/update-backups.ts";
 import { hasRecovered } from "#core/facts/services/recovery.ts";
 import { isPausedByFailure } from "#core/facts/services/rollouts.ts";
 import { dataOf } from "#core/facts/volumes/task-data.ts";
@@ -44,6 +45,11 @@ function failedUpdateHint({ state }: World, service: Service): string {
     return `repeat the restart: davit service restart ${service.name}`;
   const { fromVersion, wasHealthy, isDataNewer } = state.rollout.get(service.id) ?? {};
   const volume = dataOf(state, service).find(({ kind }) => kind === "volume");
+  const undo = dataRollbackAdvice(state, service.stack);
+  if (undo !== undefined && service.isRollback)
+    return `continue the rollback: davit rollout resume ${service.name}. If this version cannot read the newer data, ${undo}. To keep all writes instead, return to the newer version: davit service rollback ${service.name} --to ${fromVersion}`;
+  if (undo !== undefined)
+    return `roll back: ${rollbackCommandFor(state, service)} leaves the data as it is, which the new version may have changed. ${undo}`;
   if (service.isRollback && !service.isAutoRollback && wasHealthy === true && volume !== undefined)
     return `continue the rollback: davit rollout resume ${service.name}. If this version cannot read the newer data, return to the newer version, which keeps all writes: davit service rollback ${service.name} --to ${fromVersion}. Or restore a backup from before the update, which loses the writes since: davit volume restore ${volume.source}`;
   if (isDataNewer === true && !service.isRollback)

@@ -18,6 +18,7 @@ import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, prin
 import { booleanFlag } from "../../base/flags.ts";
 import { variadicRefArgument, createCompleter, singleRefArgument } from "../../base/refs.ts";
 import { deployStack } from "../../operations/deploy/deploy.ts";
+import { NO_BACKUP_FLAG, type NoBackupFlag } from "../../operations/deploy/update-backup.ts";
 import { identifyProject } from "../../operations/load/identity.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags, readsHistory } from "../../operations/logs/flags.ts";
 import { type OpenLogStream, printLogs } from "../../operations/logs/print.ts";
@@ -37,6 +38,7 @@ const FILE_ARGUMENT = singleRefArgument(
 const functionNames = createCompleter(async (client) => (await listFunctions(client)).map(({ name }) => name));
 
 type DeployFlags = YesFlag &
+  NoBackupFlag &
   Omit<FunctionFlags, "staysBundled"> &
   WaitFlags & { readonly dryRun: boolean; readonly json: boolean };
 
@@ -52,6 +54,7 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
     flags: {
       ...FUNCTION_FLAGS,
       ...WAIT_FLAGS,
+      noBackup: NO_BACKUP_FLAG,
       yes: YES_FLAG,
       dryRun: booleanFlag("show the plan, change nothing"),
       json: JSON_FLAG,

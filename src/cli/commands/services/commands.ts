@@ -24,6 +24,7 @@ import { variadicRefArgument, completeServiceNames, completeScaleArguments } fro
 import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
 import { type RollbackFlags, rollBackService } from "../../operations/deploy/roll-back-service.ts";
 import { createDatabaseConsent } from "../../operations/deploy/shared-database.ts";
+import { backupOption, NO_BACKUP_FLAG, type NoBackupFlag } from "../../operations/deploy/update-backup.ts";
 import type { YesFlag } from "../../operations/project/conflict.ts";
 import { findService, PROJECT_FLAGS, type ProjectFlags } from "../../operations/project/project.ts";
 import {
@@ -215,12 +216,13 @@ function parseScaleArgument(text: string): { readonly ref: string; readonly repl
   return { ref: match[1], replicas: Number(match[2]) };
 }
 
-type UpdateFlags = WaitFlags & {
-  readonly force: boolean;
-  readonly image?: string;
-  readonly envAdd?: readonly string[];
-  readonly envRm?: readonly string[];
-};
+type UpdateFlags = WaitFlags &
+  NoBackupFlag & {
+    readonly force: boolean;
+    readonly image?: string;
+    readonly envAdd?: readonly string[];
+    readonly envRm?: readonly string[];
+  };
 
 /**
  * davit service update: changes one service without its Compose file. The next deployment of the file reverts the
@@ -236,6 +238,7 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
       image: stringFlag("IMAGE", "new image"),
       envAdd: repeatableFlag("K=V", "set an environment variable"),
       envRm: repeatableFlag("K", "remove an environment variable"),
+      noBackup: NO_BACKUP_FLAG,
     },
   },
   async func(flags, ref) {
@@ -250,7 +253,7 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     const client = await this.client();
     printTargetCluster(this);
     const serviceBeforeUpdate = await client("GET /v1/services/{ref}", { ref });
-    const service = await client("POST /v1/services/{ref}/update", { ref, body: patch });
+    const service = await client("POST /v1/services/{ref}/update", { ref, body: patch }, backupOption(this, flags));
     if (service.index === serviceBeforeUpdate.index)
       printResult(this, `nothing to change: ${service.name} already has these settings (version ${service.version})`);
     else if (flags.force && Object.keys(patch).length === 1)

@@ -9,6 +9,7 @@ import { booleanFlag, repeatableFlag } from "../../base/flags.ts";
 import { parseVariables } from "../../base/labels.ts";
 import { variadicRefArgument } from "../../base/refs.ts";
 import { createDatabaseConsent } from "../../operations/deploy/shared-database.ts";
+import { backupOption, NO_BACKUP_FLAG, type NoBackupFlag } from "../../operations/deploy/update-backup.ts";
 import { COMPOSE_FLAGS } from "../../operations/load/compose-files.ts";
 import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
 import { confirmFolderStack } from "../../operations/project/other-project.ts";
@@ -75,7 +76,8 @@ export const exec = buildCommand<CommonFlags & { readonly index?: number }, stri
   },
 });
 
-type RunFlags = CommonFlags &
+type RunFlags = NoBackupFlag &
+  CommonFlags &
   RunSourceFlags & {
     readonly entrypoint?: string;
     readonly rm: boolean;
@@ -107,6 +109,7 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
       },
       deployed: booleanFlag("use the service as it is deployed, not the Compose file"),
       build: booleanFlag("build the service's image first, as deploy --build does"),
+      noBackup: NO_BACKUP_FLAG,
       envFile: COMPOSE_FLAGS.envFile,
       profile: { ...COMPOSE_FLAGS.profile, hidden: true },
       rm: booleanFlag("no effect: the container is always removed"),
@@ -122,7 +125,12 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
     const client = await this.client();
     const withConsent = createDatabaseConsent(this, flags.yes, "the container");
     const stream = await withConsent((consent) =>
-      client.runOneOff(service, { ...query, ...source, ...consent }, `cannot run a container of ${service}`),
+      client.runOneOff(
+        service,
+        { ...query, ...source, ...consent },
+        `cannot run a container of ${service}`,
+        backupOption(this, flags),
+      ),
     );
     // Switch the terminal to raw mode only after the start, so that Ctrl-C still works while the image is pulled.
     stream.onOutput((streamName, bytes) => this.terminal.write(streamName, bytes));

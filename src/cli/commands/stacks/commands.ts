@@ -13,7 +13,7 @@ import {
   printJson,
 } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
-import { booleanFlag } from "../../base/flags.ts";
+import { booleanFlag, repeatableFlag } from "../../base/flags.ts";
 import { isDetached } from "../../base/poll.ts";
 import { completeStackNames, optionalRefArgument, singleRefArgument, variadicRefArgument } from "../../base/refs.ts";
 import { renderPlan } from "../../operations/deploy/render-plan.ts";
@@ -149,16 +149,20 @@ export const ROLLBACK_FLAGS = {
   ...PROJECT_FLAGS,
   yes: YES_FLAG,
   ...WAIT_FLAGS,
+  data: booleanFlag("also return the data to its backup from before the update; the newer data is kept"),
+  include: repeatableFlag("PATH", "with --data: also return this folder of a host"),
   dryRun: booleanFlag("show the plan, change nothing"),
 } as const;
-export type RollbackFlags = ProjectFlags & YesFlag & WaitFlags & { readonly dryRun: boolean };
+export type RollbackFlags = ProjectFlags &
+  YesFlag &
+  WaitFlags & { readonly data: boolean; readonly include?: readonly string[]; readonly dryRun: boolean };
 
 /** davit stack rollback [STACK] */
 const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
   docs: {
     brief: "return a stack to its last good deployment",
     fullDescription:
-      "Returns the stack to the last deployment that succeeded before the newest one. Removed services come back, and added ones are removed. Numbers of replicas and the data in volumes stay as they are, and a migration that has completed does not run again. It asks before it undoes earlier changes to other services, or removes a service with data. Without a terminal, that needs --yes.",
+      "Returns the stack to the last deployment that succeeded before the newest one. Removed services come back, and added ones are removed. Numbers of replicas stay as they are, and so does the data, unless you add --data. A migration that has completed does not run again. It asks before it undoes earlier changes to other services, or removes a service with data. Without a terminal, that needs --yes.",
   },
   parameters: {
     aliases: { ...PROJECT_ALIASES, y: "yes" },
@@ -166,6 +170,7 @@ const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
     flags: ROLLBACK_FLAGS,
   },
   async func(flags, stack) {
+    checkRollbackFlags(flags);
     await rollBackStack(this, flags, stack);
   },
 });
@@ -180,7 +185,13 @@ export async function rollBackStack(
     throw new DavitError("invalid_input", `two different stacks were given: ${stack} and ${flags.projectName}`);
   const name = stack ?? (await requireProject(context, flags));
   if (stack === undefined && !(await confirmFolderStack(context, flags, "roll back"))) return;
-  await returnToGoodDeployment(context, name, flags);
+  if (!flags.data) return await returnToGoodDeployment(context, name, flags);
+  await (await import("../../operations/deploy/roll-back-data.ts")).rollBackWithData(context, name, flags);
+}
+
+export function checkRollbackFlags({ data, include }: RollbackFlags): void {
+  if (include !== undefined && !data)
+    throw new DavitError("invalid_input", "--include applies only together with --data");
 }
 
 type ConfigFlags = ComposeFlags & {

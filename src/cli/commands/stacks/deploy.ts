@@ -19,6 +19,7 @@ import { type DeployFlags, deployStack } from "../../operations/deploy/deploy.ts
 import { EXPIRES_FLAG } from "../../operations/deploy/preview.ts";
 import { readSecrets } from "../../operations/deploy/secrets.ts";
 import { warnOfSourceMounts } from "../../operations/deploy/source-mounts.ts";
+import { NO_BACKUP_FLAG } from "../../operations/deploy/update-backup.ts";
 import { buildImages } from "../../operations/images/build.ts";
 import { confirmPushedEnvFiles, warnOfCopiedEnvFiles } from "../../operations/images/copied-env-files.ts";
 import { createStaleImageWarner } from "../../operations/images/stale-images.ts";
@@ -57,6 +58,7 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
       expires: EXPIRES_FLAG,
       pull: booleanFlag("update the services whose tag has a newer image in its registry"),
       forceRecreate: booleanFlag("also replace the tasks of unchanged services"),
+      noBackup: NO_BACKUP_FLAG,
       yes: YES_FLAG,
       dryRun: booleanFlag("show the plan, change nothing"),
       json: JSON_FLAG,

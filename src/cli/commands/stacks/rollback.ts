@@ -18,7 +18,7 @@ import {
   findServices,
   PROJECT_ALIASES,
 } from "../../operations/project/project.ts";
-import { ROLLBACK_FLAGS, type RollbackFlags, rollBackStack } from "./commands.ts";
+import { checkRollbackFlags, ROLLBACK_FLAGS, type RollbackFlags, rollBackStack } from "./commands.ts";
 
 const [NAME_ARGUMENT] = singleRefArgument(
   "NAME",
@@ -30,7 +30,7 @@ export const rollback = buildCommand<RollbackFlags, [string?], CliContext>({
   docs: {
     brief: "undo the last deployment of this folder's stack or function",
     fullDescription:
-      "Returns this folder's stack or function to the last deployment that succeeded before the newest one. Removed services come back, and added ones are removed. Numbers of replicas and the data in volumes stay as they are.",
+      "Returns this folder's stack or function to the last deployment that succeeded before the newest one. Removed services come back, and added ones are removed. Numbers of replicas stay as they are, and so does the data, unless you add --data.",
   },
   parameters: {
     aliases: { ...PROJECT_ALIASES, y: "yes" },
@@ -38,8 +38,17 @@ export const rollback = buildCommand<RollbackFlags, [string?], CliContext>({
     flags: ROLLBACK_FLAGS,
   },
   async func(flags, name) {
+    checkRollbackFlags(flags);
     const functionStack = await findFunctionStack(this, flags, name);
     if (functionStack !== undefined || name === undefined) return await rollBackStack(this, flags, functionStack);
+    if (flags.data)
+      throw new DavitError(
+        "invalid_input",
+        "--data applies only to a whole stack or a function, whose data belongs together",
+        {
+          hint: `leave out ${name}`,
+        },
+      );
     if (flags.dryRun)
       throw new DavitError("invalid_input", "--dry-run applies only to a whole stack or a function", {
         hint: `to see the versions of the service: davit rollout history ${name}`,

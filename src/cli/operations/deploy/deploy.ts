@@ -29,9 +29,11 @@ import { renderPlan } from "./render-plan.ts";
 import { renderResult } from "./render-result.ts";
 import { createDatabaseConsent } from "./shared-database.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
+import { backupOption, type NoBackupFlag } from "./update-backup.ts";
 import { uploadFolders } from "./upload-folders.ts";
 
 export type DeployFlags = YesFlag &
+  NoBackupFlag &
   ComposeFlags &
   WaitFlags & {
     readonly build: boolean;
@@ -54,7 +56,7 @@ export async function deployStack(
   loaded: LoadedStack,
   flags: WaitFlags &
     Pick<DeployFlags, "dryRun" | "json" | "expires"> &
-    Partial<Pick<DeployFlags, "pull" | "forceRecreate" | "yes">>,
+    Partial<Pick<DeployFlags, "pull" | "forceRecreate" | "yes" | "noBackup">>,
 ): Promise<readonly ServiceView[]> {
   const client = await context.client();
   const { stack, merged, directory, project, isPartial = false, startedAtMs } = loaded;
@@ -75,7 +77,10 @@ export async function deployStack(
     context,
     { ...loaded, stack: body },
     flags.dryRun,
-    (request) => withConsent((consent) => client("PUT /v1/stacks/{name}", { ...query, ...request, ...consent })),
+    (request) =>
+      withConsent((consent) =>
+        client("PUT /v1/stacks/{name}", { ...query, ...request, ...consent }, backupOption(context, flags)),
+      ),
   ).catch((error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)));
   if (flags.json) printJson(context, plan);
   else printResult(context, renderPlan(plan));

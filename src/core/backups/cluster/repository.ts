@@ -76,8 +76,11 @@ export function neededSnapshots(listing: readonly ListedSnapshot[]): ReadonlySet
   return new Set(indexesIn(listing).flatMap((index) => valuesOf(index, "needs")));
 }
 
-/** Returns the indexes that have expired, and all other snapshots that no remaining index names. */
-export function expiredSnapshots(listing: readonly ListedSnapshot[]): readonly string[] {
+/** Returns the indexes that have expired, and all other snapshots that no remaining index names, except for `others`. */
+export function expiredSnapshots(
+  listing: readonly ListedSnapshot[],
+  others: readonly string[] = [],
+): readonly string[] {
   const indexes = indexesIn(listing);
   const newest = indexes.at(-1);
   if (newest === undefined) return [];
@@ -88,6 +91,6 @@ export function expiredSnapshots(listing: readonly ListedSnapshot[]): readonly s
   );
   const recent = indexes.filter(({ atMs }) => Math.abs(newest.atMs - atMs) < KEEP_ALL_MS);
   const kept = [...ofPeriods, ...recent];
-  const spared = new Set([...kept.map(({ id }) => id), ...neededSnapshots(kept)]);
+  const spared = new Set([...kept.map(({ id }) => id), ...neededSnapshots(kept), ...others]);
   return listing.filter(({ id }) => !spared.has(id)).map(({ id }) => id);
 }

@@ -5,11 +5,13 @@ import { deepEqual } from "../../base/canonical.ts";
 import { byName } from "../../base/compare.ts";
 import { DavitError } from "../../base/errors.ts";
 import { optionalField } from "../../base/optional-field.ts";
-import { deploymentToUndo, servicesOfStack } from "../../facts/cluster/deployments.ts";
+import { deploymentToUndo, finalVersionOf, servicesOfStack } from "../../facts/cluster/deployments.ts";
+import { upToDateTasks } from "../../facts/services/completion.ts";
 import { currentVersion, specOf } from "../../facts/services/current-version.ts";
 import { currentRolloutOf, isInProgress } from "../../facts/services/rollouts.ts";
+import { isCompleted } from "../../facts/services/tasks.ts";
 import { runsOutdatedTask } from "../../facts/stacks/change-result.ts";
-import { migrationWarnings } from "../../facts/stacks/completed-migrations.ts";
+import { newerDataWarnings } from "../../facts/stacks/completed-migrations.ts";
 import { currentHistoryOf } from "../../facts/stacks/deployment-history.ts";
 import { neededFrom } from "../../facts/stacks/leaving-services.ts";
 import { reclaimAddress, returningService } from "../../facts/stacks/returning-service.ts";
@@ -29,7 +31,7 @@ import { shortReference } from "../../model/services/image.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
-import { type Command, standardEvent } from "../base/command.ts";
+import { type Command, type CommandContext, type CommandOutcome, standardEvent } from "../base/command.ts";
 import { checkEditedFiles, editedFileWarnings } from "../checks/check-edited-files.ts";
 import { findIngressConflicts } from "../checks/check-ingress.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
@@ -43,6 +45,7 @@ import {
   restartDependents,
   addRollbackConfirmation,
   alreadyBackNote,
+  withoutLastChangeFields,
 } from "../services/services.ts";
 import { writtenFileWarnings } from "../volumes/volume-edits.ts";
 import { deployNetwork } from "./deploy-networks.ts";
@@ -71,17 +74,7 @@ export function rollbackStack(stack: string, hasConsent = false): Command<Rollba
     const history = currentHistoryOf(state, stack);
     const goal = rollbackGoalOf(state, history, hasConsent);
     if (goal === undefined) throw nothingToRollBackError(stack, "it has had no deployment before this one");
-    const deploy: DeployContext = {
-      state,
-      context,
-      stack,
-      changeSet: new ChangeSet(),
-      steps: [],
-      warnings: [...editedFileWarnings(state, services)],
-      servicesToRestart: new Set(),
-      allocateAddress: createAddressAllocator(state),
-      ports: new Map(),
-    };
+    const deploy = beginRollback(state, context, stack);
     const changed = restoreServices(deploy, goal, deploymentToUndo(history));
     const added = services.filter(({ id }) => !goal.services.some((one) => one.id === id));
     const dataOwners = hasConsent ? [] : added.filter((service) => needsConsentToRemove(deploy, service, changed));
@@ -112,11 +105,86 @@ export function rollbackStack(stack: string, hasConsent = false): Command<Rollba
     return deploy.changeSet.finish({
       stack,
       steps: deploy.steps,
-      warnings: [...deploy.warnings, ...migrationWarnings(state, changed)],
+      warnings: [...deploy.warnings, ...newerDataWarnings(state, changed)],
       needsConsent,
       ...(number !== undefined && createdAtMs !== undefined && { returnsTo: { number, createdAtMs } }),
     });
   };
+}
+
+function beginRollback(state: State, context: CommandContext, stack: string): DeployContext {
+  return {
+    state,
+    context,
+    stack,
+    changeSet: new ChangeSet(),
+    steps: [],
+    warnings: [...editedFileWarnings(state, servicesOfStack(state, stack))],
+    servicesToRestart: new Set(),
+    allocateAddress: createAddressAllocator(state),
+    ports: new Map(),
+  };
+}
+
+/**
+ * Returns the stack to exactly the versions that have written a backup. All services get new tasks, apart from jobs and
+ * those that have completed. Added services go at once, because they must not see the earlier data.
+ */
+export function returnWithData(
+  state: State,
+  context: CommandContext,
+  target: Deployment,
+): CommandOutcome<DeployResult> {
+  const { stack, networks, number } = target;
+  const deploy = beginRollback(state, context, stack);
+  const services = target.services
+    .filter(({ undoneBecause }) => undoneBecause === undefined)
+    .map((entry) => ({ ...entry, version: finalVersionOf(entry) }));
+  const isAtVersion = ({ id, version }: GoalService): boolean => state.service.get(id)?.version === version;
+  const others = services.filter((one) => !isAtVersion(one));
+  const changed = restoreServices(
+    deploy,
+    { deployment: target, services: others, networks, keptChanges: [] },
+    undefined,
+  );
+  const current = servicesOfStack(state, stack);
+  const restarted = current.filter(({ id }) => services.some((one) => one.id === id && isAtVersion(one)));
+  for (const service of restarted) restartWithData(deploy, service);
+  const added = current.filter(({ id }) => !services.some((one) => one.id === id));
+  const removed = removeLast(deploy, added, [], new Set(networks.map(({ name }) => name)));
+  const awaitedIds = new Set([...changed, ...restarted].map(({ id }) => id));
+  const details = {
+    isRollback: true,
+    isWhole: true,
+    hasChanges: true,
+    returnsTo: number,
+    removed,
+    awaitedIds,
+  } as const;
+  deploy.changeSet.addChanges(deploymentChanges(state, stateSoFar(deploy), stack, context, details));
+  return deploy.changeSet.finish({ stack, steps: deploy.steps, warnings: deploy.warnings });
+}
+
+/** The restart counts as a rollback, so that no slot keeps a later version, and no failure leads to another one. */
+function restartWithData(deploy: DeployContext, before: Service): void {
+  const { state, changeSet, context } = deploy;
+  const service = withoutLeaving(before);
+  const tasks = upToDateTasks(state, service).filter(({ desired }) => desired === "running");
+  const hasCompleted = isRunSkipped(service) || (tasks.length > 0 && tasks.every((task) => isCompleted(state, task)));
+  if (isJobMode(service.mode) || hasCompleted || service.stopped === true) {
+    if (before.leaving !== undefined) changeSet.replace("service", before, service);
+    return;
+  }
+  const changeReason = "restarted with its earlier data";
+  changeSet.replace("service", before, {
+    ...withoutLastChangeFields(service),
+    forceUpdateCount: service.forceUpdateCount + 1,
+    isRollback: true,
+    changeReason,
+    updatedAtMs: context.nowMs,
+  });
+  changeSet.addEvent(standardEvent("service.restarted", service, changeReason));
+  addStep(deploy, "update", "service", service.name, "it restarts", "service.restarted", true);
 }
 
 /** Returns the new records of the services that go back, return, or have gone back by themselves. */

@@ -7,12 +7,15 @@ import { putPin } from "../../volumes/copy-list.ts";
 import { makeCurrent } from "../../volumes/make-current.ts";
 import type { ChangeSet } from "../base/change-set.ts";
 
+/** The name of replaced data ends with so many characters of its operation's ID. */
+export const REPLACED_ID_CHARS = 8;
+
 /**
  * Returns the name of the volume for the replaced data. The name is the same for every attempt of an operation, so a
  * retry finds the data that an earlier attempt saved.
  */
-export function replacedDataName({ name }: Volume, operationId: string): string {
-  return `${name}.replaced-${operationId.slice(0, 8)}`;
+export function replacedDataName({ name }: Pick<Volume, "name">, operationId: string): string {
+  return `${name}.replaced-${operationId.slice(0, REPLACED_ID_CHARS)}`;
 }
 
 export type ReplacedData = {

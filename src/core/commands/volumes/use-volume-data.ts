@@ -2,6 +2,7 @@
 // a restore replaced. The data that was in use is kept as stale data, so the command can be undone. Pure.
 
 import { DavitError } from "../../base/errors.ts";
+import { checkNoDataRollback } from "../../facts/cluster/data-rollbacks.ts";
 import { clusterOf, nodeName } from "../../facts/nodes/nodes.ts";
 import { checkNotBlocked } from "../../facts/volumes/blocked-volumes.ts";
 import { dataNodesOf, isDataMissing, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
@@ -218,6 +219,7 @@ function useReplacedData(
     });
   checkNotPaused(state, { volume, node }, prefix);
   checkNoPendingDeletion(state, volume.name, node.id, prefix);
+  checkNoDataRollback(state, volume, node.id, prefix);
   const { id, name } = volume;
   const [replacedNodeId] = dataNodesOf(state.volumePin.get(id));
   const changeSet = new ChangeSet();

@@ -4,6 +4,7 @@
 
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { checkNoDataRollback } from "../../facts/cluster/data-rollbacks.ts";
 import { nodeName } from "../../facts/nodes/nodes.ts";
 import { checkNotBlocked } from "../../facts/volumes/blocked-volumes.ts";
 import { dataNodesOf, isDataMissing, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
@@ -65,6 +66,7 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
     for (const item of volumes)
       checkCopyable(item, item === volume ? prefix : `${prefix}: ${item.name} must move with it`);
     for (const item of volumes) checkMovable(state, item, prefix);
+    for (const item of volumes) checkNoDataRollback(state, item, sourceNode.id, prefix);
     for (const item of volumes) checkNoRestore(state, item, targetNode.id, prefix);
     for (const item of [sourceNode, targetNode]) checkNodeCanCopy(world, item, prefix);
     const volumeIds = volumes.map(({ id }) => id);
@@ -252,6 +254,7 @@ export function resolveImportTarget(
   checkNodeCanCopy(worldOf(state), node, prefix);
   checkNotBlocked(state, volume, prefix);
   checkNoPendingDeletion(state, volume.name, node.id, prefix);
+  checkNoDataRollback(state, volume, node.id, prefix);
   const transfer = transferOf(state, volume.id);
   if (transfer !== undefined) throw transferInProgressError(prefix, state, transfer);
   if (hasUnfinishedMove(state, volume.id, node.id))

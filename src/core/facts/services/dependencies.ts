@@ -55,7 +55,7 @@ export function unmetDependency(
   if (service.stopped === true || isRunSkipped(service)) return undefined;
   if (dependsOn.length === 0) return undefined;
   const startsAgain = !isJobMode(service.mode) && isFirstStartInRebuild(world, tasks);
-  const inRebuild = startsAgain ? unmetInRebuild(world, dependsOn) : undefined;
+  const inRebuild = startsAgain ? unmetAfterRestore(world, dependsOn) : undefined;
   if (inRebuild !== undefined || (startsAgain && version.stable)) return inRebuild;
   if (hasVersionStarted(world, service, version, tasks)) return undefined;
   if (service.isRollback && !mayRollbackWait(world, service, tasks)) return undefined;
@@ -99,7 +99,7 @@ export function isFirstStartInRebuild({ state }: World, tasks: readonly Task[]):
 }
 
 /** All services start at once then. None waits for one that has failed, because it has worked with this data before. */
-function unmetInRebuild(world: World, dependsOn: readonly Dependency[]): UnmetDependency | undefined {
+export function unmetAfterRestore(world: World, dependsOn: readonly Dependency[]): UnmetDependency | undefined {
   for (const dependency of dependsOn) {
     const blocker = findServiceByName(world, dependency.service);
     if (blocker === undefined || hasNothingToStart(world, blocker, dependency)) continue;

@@ -2,9 +2,17 @@
 
 import type { Service } from "../../model/records.ts";
 import { type State, versionKey } from "../../model/world.ts";
+import { dataRollbackAdvice, newerDataWarning } from "../cluster/update-backups.ts";
 import { withCompletedVersions } from "../services/completed-versions.ts";
 import { awaitedCompletions } from "../services/completion.ts";
 import { specOf } from "../services/current-version.ts";
+
+/** Like `migrationWarnings`, for a user's rollback. That also names the way back for data that the new code has written. */
+export function newerDataWarnings(state: State, services: readonly Service[]): readonly string[] {
+  const warnings = migrationWarnings(state, services);
+  const undo = dataRollbackAdvice(state, services[0]?.stack);
+  return warnings.length > 0 || undo === undefined ? warnings : [newerDataWarning(undo)];
+}
 
 /** `services` have the versions to which they go back. `state` has them as they are before that. */
 export function migrationWarnings(
@@ -27,5 +35,8 @@ export function migrationWarnings(
       .filter((one) => withCompletedVersions(state, one).completedVersions?.some((number) => isNewer(one, number)))
       .map(({ name }) => name);
   });
-  return [...new Set(names)].map((name) => `the migration ${name} has run, and its changes to the data stay`);
+  const undo = dataRollbackAdvice(state, state.service.get(services[0]?.id ?? "")?.stack);
+  return [...new Set(names)].map(
+    (name) => `the migration ${name} has run, and its changes to the data stay${undo === undefined ? "" : `. ${undo}`}`,
+  );
 }

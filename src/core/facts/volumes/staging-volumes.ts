@@ -1,10 +1,12 @@
 // Finds the staging volumes (temporary volumes that receive copied data) that are in use according to the stored
 // records. Pure.
 
-import type { NodeId, VolumeId } from "../../base/ids.ts";
+import { idSourceFrom, type NodeId, type VolumeId } from "../../base/ids.ts";
+import type { RollbackItem } from "../../model/cluster/data-rollback.ts";
 import { type StagingKind, stagingName } from "../../model/volumes/staging-volume.ts";
 import type { UnfinishedMove } from "../../model/volumes/volume-transfer.ts";
 import { findCluster, type State } from "../../model/world.ts";
+import { dataRollbacksOf, isUnfinished } from "../cluster/data-rollbacks.ts";
 
 /**
  * Returns the names of the staging volumes that a transfer, a restore or a volume replica (a standby copy) may own on
@@ -19,11 +21,19 @@ export function ownedStagingNames(state: State, nodeId: NodeId): readonly string
   const replicated = [...volumeReplica.values()].flatMap((replica) =>
     replica.nodeId === nodeId ? replica.volumeIds : [],
   );
+  const rolledBack = dataRollbacksOf(state)
+    .flatMap((rollback) => (isUnfinished(rollback) ? rollback.items : []))
+    .filter((item) => item.nodeId === nodeId && item.kind !== "host_folder" && item.state !== "swapped");
   return [
-    ...[...transferred, ...restored].map((id) => stagingName("incoming", id)),
+    ...[...transferred, ...restored, ...rolledBack.map(stagingIdOf)].map((id) => stagingName("incoming", id)),
     ...replicated.map((id) => stagingName("copying", id)),
     ...unfinishedStagingNames(state, nodeId),
   ];
+}
+
+/** An image's volume has no ID of its own. */
+export function stagingIdOf({ source, volumeId }: RollbackItem): VolumeId {
+  return volumeId ?? idSourceFrom(source)<"volume">();
 }
 
 /**

@@ -3,6 +3,7 @@
 
 import { invariant } from "../../base/invariant.ts";
 import type { JobSpec, JobState, NextRunTime } from "../../model/services/job.ts";
+import { DATA_ROLLBACK_REASON } from "../tasks/data-rollback.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
 import { pruneTask, pruneOrphans } from "../tasks/prune.ts";
 import type { ServiceSnapshot } from "../view/service-snapshot.ts";
@@ -19,13 +20,15 @@ export function planJob(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRun
   const stepCountBefore = builder.steps.length;
   for (const task of tasks) builder.finishDeregistration(task);
   pruneOrphans(builder, tasks);
+  const mustWait = builder.view.waitsForDataRollback(snapshot);
   for (const run of runs.filter(({ state }) => state === "running")) {
     if (service.stopped === true) finishRun(context, run, "cancelled", "the job was stopped");
     else if (service.runsToCancel?.includes(run.number) === true) finishRun(context, run, "cancelled", "by request");
+    else if (mustWait) finishRun(context, run, "cancelled", DATA_ROLLBACK_REASON);
     else planRun(context, run);
   }
   if (builder.steps.length > stepCountBefore) return;
-  planNextRun(context);
+  if (!mustWait) planNextRun(context);
   planRunHistory(context);
 }
 

@@ -5,6 +5,7 @@
 import type { IdSource, NodeId, ServiceId, TaskId } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { isHiddenFrom } from "../../facts/access/confined-stacks.ts";
+import { dataRollbackOf, forbidsTasks } from "../../facts/cluster/data-rollbacks.ts";
 import { versionsKeptForRollback } from "../../facts/cluster/deployments.ts";
 import { nodesForTemplates } from "../../facts/nodes/node-constraints.ts";
 import {
@@ -17,6 +18,7 @@ import {
 import { leaseMsOf } from "../../facts/nodes/sites.ts";
 import { servicesAwaiting } from "../../facts/services/completion.ts";
 import {
+  unmetAfterRestore,
   unmetDependency,
   findServiceByName,
   isFirstStartInRebuild,
@@ -431,6 +433,15 @@ export class ClusterView {
     const isRepair =
       snapshot.rollout?.fromVersion !== undefined && version !== undefined && hasEverStarted(version, tasks);
     return isRepair && !isFirstStartInRebuild(this.#world, tasks) ? undefined : { reason, waitsFor: "service" };
+  }
+
+  /** Whether the service may have no task, because its stack's data is not back, or its dependencies are not up again. */
+  waitsForDataRollback({ service, version, tasks }: ServiceSnapshot): boolean {
+    const rollback = dataRollbackOf(this.#world.state, service.stack);
+    if (rollback?.stage !== "starting") return forbidsTasks(rollback);
+    if (tasks.some(({ isActive }) => isActive)) return false;
+    this.#hasReadClusterState = true;
+    return unmetAfterRestore(this.#world, version.spec.dependsOn ?? []) !== undefined;
   }
 
   /** How other services use the one with this name. */

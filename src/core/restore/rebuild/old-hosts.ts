@@ -26,6 +26,7 @@ const DROPPED_FIELDS: readonly string[] = [
   "removedVolumesWithData",
   "stagingLeftovers",
   "unfinishedMoves",
+  "dataRollbacks",
   "invitations",
   "lostStandby",
   "acceptsMissingWitness",

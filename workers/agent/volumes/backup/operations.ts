@@ -30,10 +30,13 @@ import {
   markIncomplete,
   measureSnapshot,
 } from "./snapshots.ts";
+import * as folderSwapOperations from "./swap-folder.ts";
 
 const SFTP_SERVER_FOLDERS = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh", "/usr/libexec"];
 
 type Operation<Input, Result> = (context: OperationContext, request: ResticRequest<Input>) => Promise<Result>;
+
+const noResult = (): null => null;
 
 /** Creates the backup operations. Tests can replace `run`, which executes programs, and the look at the disk. */
 export function createBackupOperations(
@@ -53,7 +56,6 @@ export function createBackupOperations(
         );
       return peer === undefined ? start() : withPeerCommand(context, peer, start);
     };
-  const noResult = (): null => null;
   return {
     initRepository: resticOperation((restic, { format }) => initRepository(restic, format).then(noResult)),
     draftRepository: (context, { access, input }) =>
@@ -83,6 +85,7 @@ export function createBackupOperations(
     ),
     verifySnapshot: withBackupLock(resticOperation(verifySnapshot)),
     inspectData,
+    ...folderSwapOperations,
     listRepository: resticOperation(listRepository),
     storeStream: resticOperation((restic, { tags }) => storeStream(restic, tags, restic.host.input)),
     loadStream: resticOperation((restic, { snapshot }) => loadStream(restic, snapshot, restic.host.output)),

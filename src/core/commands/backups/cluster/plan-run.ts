@@ -4,6 +4,7 @@
 import { type ClusterData, clusterDataOf, lastingServices, stackOf } from "../../../backups/cluster/data.ts";
 import { entriesOf } from "../../../backups/cluster/entries.ts";
 import { byName } from "../../../base/compare.ts";
+import { dataRollbackOf, forbidsTasks } from "../../../facts/cluster/data-rollbacks.ts";
 import { describeItem, rebuildOf } from "../../../facts/cluster/rebuild.ts";
 import { mainSiteNodes } from "../../../facts/nodes/sites.ts";
 import { currentRolloutOf, isInProgress, isPaused, lastGoodVersion } from "../../../facts/services/rollouts.ts";
@@ -53,6 +54,7 @@ export function planStack(
   );
   const obstacles = [
     ...(absent === undefined ? [] : [fail(`${describeItem(absent)} is not back from the backup yet`)]),
+    ...(forbidsTasks(dataRollbackOf(state, stack)) ? [wait("its data is being rolled back")] : []),
     ...stackData.flatMap((data) => dataObstacle(world, data) ?? []),
   ];
   const obstacle = obstacles.find(({ kind }) => kind === "fail") ?? obstacles[0];

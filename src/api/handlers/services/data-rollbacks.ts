@@ -1,0 +1,87 @@
+// Handles the API endpoints for the backup before an update, and for the rollback of a stack with its data.
+
+import { isAllowed } from "#auth/roles.ts";
+import type * as contract from "#contract/services/data-rollbacks.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
+import { requestDataRollback } from "#core/commands/stacks/data-rollback/request.ts";
+import { waitReasonOf } from "#core/commands/stacks/data-rollback/stages.ts";
+import { dataRollbackOf } from "#core/facts/cluster/data-rollbacks.ts";
+import type { DataRollback } from "#core/model/cluster/data-rollback.ts";
+import type { State, World } from "#core/model/world.ts";
+import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
+import type { ApiDependencies } from "../../server/dependencies.ts";
+import { troubleFor } from "../../server/update-backups.ts";
+import { toIsoTime } from "../../views/base/view-helpers.ts";
+
+const BACKUP_WAIT_MS = 1_000;
+
+export function dataRollbackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
+  return {
+    "GET /v1/stacks/{name}/update-backup": async ({ params: { name }, actor }) => {
+      requireStackAccess(deps, actor, "stack.deploy", name);
+      await backend.clusterBackups.waitForUpdateBackup(name, BACKUP_WAIT_MS);
+      const attempt = backend.clusterBackups.updateBackupOf(name);
+      if (attempt === undefined) return { stage: "none", doneBytes: 0, totalBytes: 0, warnings: [] };
+      const { doneBytes, totalBytes, ageMs, entry, trouble } = attempt;
+      const stage = ageMs === undefined ? "running" : entry === undefined ? "failed" : "done";
+      return {
+        stage,
+        doneBytes,
+        totalBytes,
+        ...optionalField("trouble", troubleFor(actor, trouble)),
+        warnings: entry?.warnings ?? [],
+      };
+    },
+    "POST /v1/stacks/{name}/data-rollback": async ({ params: { name }, query, body, actor }) => {
+      const { include = [], allowNewerData = false, backup } = body;
+      requireStackAccess(deps, actor, "stack.rollback_data", name);
+      if (include.length > 0 && !isAllowed(actor.scopes, "api:admin"))
+        throw new DavitError(
+          "forbidden",
+          `permission denied: only an admin returns a folder of a host, and '${actor.name}' is none`,
+          {
+            hint: "leave out --include, or ask an admin",
+          },
+        );
+      const isDryRun = query.dryRun === true;
+      const worldOf = (state: State): World => ({ ...backend.world(), state });
+      const command = requestDataRollback({
+        stack: name,
+        include,
+        backupId: backup,
+        allowsStaying: allowNewerData || isDryRun,
+        worldOf,
+      });
+      const { rollback, ...plan } = isDryRun
+        ? backend.dryRun(command)
+        : (await mutate(deps, actor, "stack.rollback_data", command, name)).result;
+      return { ...plan, rollback: viewOf(backend.world(), rollback) };
+    },
+    "GET /v1/stacks/{name}/data-rollback": ({ params: { name } }) => {
+      const rollback = dataRollbackOf(backend.world().state, name);
+      if (rollback !== undefined) return viewOf(backend.world(), rollback);
+      throw new DavitError("not_found", `the data of the stack '${name}' has not been rolled back`);
+    },
+  };
+}
+
+function viewOf(world: World, rollback: DataRollback): contract.DataRollbackView {
+  const { stack, stage, returnsTo, backupId, backupAtMs, failure, items } = rollback;
+  return {
+    stack,
+    stage,
+    ...optionalField("message", stage === "failed" ? failure : waitReasonOf(world, rollback)),
+    returnsTo,
+    backup: backupId,
+    backupAt: toIsoTime(backupAtMs),
+    items: items.map(({ kind, name, node, keptAs, state }) => ({
+      kind,
+      name,
+      node,
+      ...optionalField("keptAs", keptAs),
+      ...(state === "given_up" && { isGivenUp: true }),
+    })),
+  };
+}

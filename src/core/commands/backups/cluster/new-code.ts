@@ -1,0 +1,91 @@
+// Decides whether a change lets new code touch a stack's data, so that the stack is backed up first. Pure.
+
+import { imageRequestOf } from "../../../assignments/move-images.ts";
+import { clusterBackupOf } from "../../../backups/cluster/entries.ts";
+import { canonicalJson } from "../../../base/canonical.ts";
+import type { NodeId } from "../../../base/ids.ts";
+import { servicesOfStack } from "../../../facts/cluster/deployments.ts";
+import { isRehearsal } from "../../../facts/cluster/rebuild.ts";
+import { servicesAwaiting } from "../../../facts/services/completion.ts";
+import { currentVersion } from "../../../facts/services/current-version.ts";
+import { canReachOtherData } from "../../../facts/volumes/reachable-data.ts";
+import { isConfiguration } from "../../../facts/volumes/sent-files.ts";
+import { stateAfter } from "../../../model/draft-state.ts";
+import { BUNDLE_FOLDER, isServerlessFunction } from "../../../model/functions/function.ts";
+import type { Change, Service, ServiceVersion } from "../../../model/records.ts";
+import { isProgram } from "../../../model/services/program.ts";
+import type { State } from "../../../model/world.ts";
+import type { PrepareImageRequest } from "../../../protocol/image-calls.ts";
+import type { CommandContext } from "../../base/command.ts";
+import { dataByStack } from "./plan-run.ts";
+
+const CODE_ID_CHARS = 16;
+
+export type NodeImage = { readonly nodeId: NodeId; readonly request: PrepareImageRequest };
+
+/** `code` identifies the new images and migrations. `images` are those that the nodes are going to need. */
+export type NewCode = {
+  readonly stack: string;
+  readonly code: readonly string[];
+  readonly images: readonly NodeImage[];
+};
+
+/** Returns nothing in a cluster that is not backed up. A rollback is urgent, and its code has run before. */
+export function newCodeIn(before: State, changes: readonly Change[], { hash }: CommandContext): readonly NewCode[] {
+  const backup = clusterBackupOf(before);
+  if (backup === undefined || isRehearsal(before)) return [];
+  const changed = changes
+    .flatMap((change) => (change.kind === "service" && change.op === "put" ? change.record : []))
+    .filter(({ id, version, isRollback }) => !isRollback && before.service.get(id)?.version !== version)
+    .filter(({ stack }) => stack !== undefined && servicesOfStack(before, stack).length > 0);
+  if (changed.length === 0) return [];
+  const [after, data] = [stateAfter(before, changes), dataByStack(before, backup)];
+  return [...Map.groupBy(changed, ({ stack = "" }) => stack)].flatMap(([stack, services]) => {
+    const own = (data.get(stack) ?? []).filter(
+      ({ volume }) => volume === undefined || !isConfiguration(before, volume),
+    );
+    if (own.length === 0) return [];
+    const code = services.flatMap((service) => {
+      const version = currentVersion(after, service);
+      const old = before.service.get(service.oneOffSourceId ?? service.id);
+      const previous = old && currentVersion(before, old);
+      const mountsData = version.spec.template.container.mounts.some(
+        ({ kind }) => kind === "volume" || kind === "bind",
+      );
+      const touchesData =
+        own.some((one) => one.services.some(({ id }) => id === old?.id)) ||
+        (old === undefined && mountsData) ||
+        canReachOtherData(after, version.spec);
+      const isMigration = servicesAwaiting(after, service).length > 0;
+      if (hasOtherImage(previous, version) && (touchesData || isMigration)) return canonicalJson(imageOf(version));
+      return isMigration && previous?.templateHash !== version.templateHash ? version.templateHash : [];
+    });
+    const images = services.flatMap((service) => imagesFor(after, service, currentVersion(after, service)));
+    return code.length === 0 ? [] : { stack, code: code.map((text) => hash(text).slice(0, CODE_ID_CHARS)), images };
+  });
+}
+
+/** All functions have the same image, and their code is a folder. */
+function imageOf({ spec, imageDigest = "" }: ServiceVersion): readonly unknown[] {
+  const { container } = spec.template;
+  return isServerlessFunction(container)
+    ? container.mounts.filter(({ target }) => target === BUNDLE_FOLDER)
+    : [container.image, imageDigest];
+}
+
+/** A digest that was not known before is no change. */
+function hasOtherImage(previous: ServiceVersion | undefined, version: ServiceVersion): boolean {
+  if (previous === undefined) return true;
+  const imageDigest = previous.imageDigest ?? version.imageDigest;
+  const same = { ...previous, ...(imageDigest && { imageDigest }) };
+  return canonicalJson(imageOf(same)) !== canonicalJson(imageOf(version));
+}
+
+/** The next tasks of a service mostly go to the nodes of its present ones. */
+export function imagesFor(state: State, { id }: Pick<Service, "id">, version: ServiceVersion): readonly NodeImage[] {
+  if (isServerlessFunction(version.spec.template.container) || isProgram(version.spec.template.container)) return [];
+  const nodeIds = state.task
+    .values()
+    .flatMap(({ serviceId, desired, nodeId }) => (serviceId === id && desired === "running" && nodeId ? [nodeId] : []));
+  return [...new Set(nodeIds)].map((nodeId) => ({ nodeId, request: imageRequestOf(version) }));
+}

@@ -1,0 +1,131 @@
+// Records the backup before an update in the commit of that update, with the deployment that has written the data. So a
+// record always means that new code has followed it. Pure.
+
+import { clusterBackupOf, snapshotsOf } from "../../../backups/cluster/entries.ts";
+import { deepEqual } from "../../../base/canonical.ts";
+import { dataRollbackOf, dataRollbacksOf, isUnfinished } from "../../../facts/cluster/data-rollbacks.ts";
+import {
+  deploymentsByStack,
+  deploymentsOf,
+  type History,
+  servicesOfStack,
+} from "../../../facts/cluster/deployments.ts";
+import { backupToReturnTo, keptUpdateBackups, updateBackupsOf } from "../../../facts/cluster/update-backups.ts";
+import { currentHistoryOf, historyChanges } from "../../../facts/stacks/deployment-history.ts";
+import type { StackEntry } from "../../../model/cluster/cluster-backup.ts";
+import type { UpdateBackup } from "../../../model/deployment.ts";
+import { stateAfter } from "../../../model/draft-state.ts";
+import type { State } from "../../../model/world.ts";
+import { type CommandContext, type CommandOutcome, eventOf, outcomeOf, type Update } from "../../base/command.ts";
+import type { NewCode } from "./new-code.ts";
+
+/** A backup that the coordinator is making, or has made, for an update that is not committed yet. It is not stored. */
+export type BackupAttempt = {
+  readonly versions: StackEntry["versions"];
+  readonly doneBytes: number;
+  readonly totalBytes: number;
+  /** Why the update should not wait any longer, or why the backup has failed. */
+  readonly trouble?: string | undefined;
+  /** Set once it has ended. */
+  readonly ageMs?: number | undefined;
+  readonly entry?: StackEntry | undefined;
+};
+
+/** An older result is from a command that was interrupted, and lacks the writes since. */
+const FRESH_MS = 30_000;
+
+/** Whether the stack still has the versions that the backup names. */
+export function hasSameVersions(state: State, stack: string, { versions }: Pick<StackEntry, "versions">): boolean {
+  const keysOf = (list: StackEntry["versions"]): unknown => list.map(({ id, version }) => `${id}/${version}`).sort();
+  return deepEqual(keysOf(servicesOfStack(state, stack)), keysOf(versions));
+}
+
+/** Whether an update can go on. A caller who `decides` what follows trouble gets another attempt after a failure. */
+export function isAnswered(attempt: BackupAttempt | undefined, decides: boolean): boolean {
+  if (attempt === undefined || (attempt.ageMs ?? 0) > FRESH_MS) return false;
+  return attempt.entry !== undefined || (!decides && attempt.trouble !== undefined);
+}
+
+/** Without a new backup, the last one of the whole cluster serves if the same versions have written it. */
+export function withUpdateBackup<Result>(
+  before: State,
+  outcome: CommandOutcome<Result>,
+  { stack, code, made }: NewCode & { readonly made: StackEntry | undefined },
+  { nowMs, newId }: CommandContext,
+): CommandOutcome<Result> {
+  const { repository = "", stacks = [] } = clusterBackupOf(before) ?? {};
+  const nightly = stacks.find((one) => one.stack === stack)?.entry;
+  const after = stateAfter(before, outcome.changes);
+  const newest = currentHistoryOf(before, stack).at(-1);
+  const history = currentHistoryOf(after, stack);
+  const candidates = [made, nightly && nightly.atMs >= (newest?.createdAtMs ?? 0) ? nightly : undefined].filter(
+    (one): one is StackEntry => one !== undefined && hasSameVersions(before, stack, one),
+  );
+  const entry = candidates.find((one) => !hasLiveVolume(one)) ?? candidates[0];
+  const [last, first] = [updateBackupsOf(history).at(-1), backupToReturnTo(history)];
+  const { outcome: result } = history.find(({ number }) => number === newest?.number) ?? {};
+  // A container of `davit run` makes no deployment, so the newest one may only be unfinished.
+  const isUnproven = result === "failed" || result === "replaced";
+  const goesOn = first !== undefined && (isUnproven || code.some((one) => last?.code.includes(one)));
+  const id = newId();
+  const backup: UpdateBackup = {
+    id,
+    atMs: nowMs,
+    firstId: goesOn ? first.id : id,
+    code: [...new Set([...(goesOn ? (last?.code ?? []) : []), ...code])].slice(-MAX_CODE_IDS),
+    repository,
+    ...(entry && { entry: withoutHolds(entry) }),
+  };
+  const next = history.map((one) =>
+    one.number === newest?.number ? { ...one, backups: [...(one.backups ?? []), backup] } : one,
+  );
+  const subject = { id: stack, name: stack };
+  const event =
+    made === undefined
+      ? eventOf("stack.not_backed_up", subject, `${stack} is not backed up before its update`)
+      : eventOf("stack.backed_up", subject, `${stack} is backed up before its update`);
+  return {
+    ...outcome,
+    changes: [...outcome.changes, ...historyChanges(deploymentsOf(after, stack), withoutExpired(next, nowMs))],
+    events: [...outcome.events, event],
+  };
+}
+
+/** Enough for many attempts at one update of a large stack. */
+const MAX_CODE_IDS = 200;
+
+function hasLiveVolume({ data }: StackEntry): boolean {
+  return data.some(({ consistency, isFile }) => consistency === "live" && isFile !== true);
+}
+
+/** Holding the last full backup of an emptied volume is the job of the nightly backups. */
+function withoutHolds(entry: StackEntry): StackEntry {
+  return { ...entry, data: entry.data.map(({ held: _held, ...rest }) => rest) };
+}
+
+function withoutExpired(history: History, nowMs: number): History {
+  const kept = keptUpdateBackups(history, nowMs);
+  return history.map(({ backups = [], ...rest }) => {
+    const staying = backups.filter(({ id }) => kept.has(id));
+    return staying.length === 0 ? rest : { ...rest, backups: staying };
+  });
+}
+
+export function expireUpdateBackups(nowMs: number): Update {
+  return (state) =>
+    outcomeOf(
+      undefined,
+      [...deploymentsByStack(state)].flatMap(([stack, history]) =>
+        dataRollbackOf(state, stack)?.stage === "preparing"
+          ? []
+          : historyChanges(history, withoutExpired(history, nowMs)),
+      ),
+    );
+}
+
+/** Returns the snapshots that the removal of old backups must spare, although no index names them. */
+export function updateSnapshotsOf(state: State): readonly string[] {
+  const entries = updateBackupsOf([...state.deployment.values()]).flatMap(({ entry }) => entry ?? []);
+  const items = dataRollbacksOf(state).flatMap((one) => (isUnfinished(one) ? one.items : []));
+  return [...entries.flatMap(snapshotsOf), ...items.map(({ snapshot }) => snapshot)];
+}

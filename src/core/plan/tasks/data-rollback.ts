@@ -1,0 +1,16 @@
+// Keeps a stack's services without tasks while its data is rolled back. Requests and connections wait meanwhile, as
+// they do in a restart. Pure.
+
+import type { ServiceSnapshot } from "../view/service-snapshot.ts";
+import type { PlanBuilder } from "./plan-builder.ts";
+
+export const DATA_ROLLBACK_REASON = "its stack is rolled back with its data";
+
+/** A task that has completed stays, or it would run again. */
+export function stopForDataRollback(builder: PlanBuilder, snapshot: ServiceSnapshot): void {
+  for (const task of snapshot.tasks) {
+    builder.finishDeregistration(task);
+    builder.setStopGeneration(task);
+    if (task.isActive && !task.isCompleted) builder.stopForReplacement(snapshot, task, DATA_ROLLBACK_REASON);
+  }
+}
