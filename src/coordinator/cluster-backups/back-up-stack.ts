@@ -3,6 +3,7 @@
 
 import { findSaved, heldAfter, isTooLarge, missingDataError } from "#core/backups/cluster/entries.ts";
 import { linkedGroupOf, type MomentResult, stackMomentWarnings } from "#core/backups/moments.ts";
+import { writtenByOf } from "#core/backups/written-by.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { PlannedData, StackPlan } from "#core/commands/backups/cluster/plan-run.ts";
@@ -121,7 +122,8 @@ function createSaver({ client, state, targetOf, signal, onProgress }: StackBacku
     const opened = await queue.run(() => client.open(target));
     const run: MomentRepository["run"] = (name, request) => queue.run(() => opened.run(name, request));
     const hooks = volume?.name === source ? backupHooksOf(state, volume) : { services: [] };
-    const request = { volume: source, hooks, refuseIfEmpty: false, isIndexed: true } as const;
+    const writtenBy = writtenByOf(state, data);
+    const request = { volume: source, hooks, writtenBy, refuseIfEmpty: false, isIndexed: true } as const;
     const created = await (moment === undefined
       ? run("createSnapshot", request)
       : createSnapshotOfMoment({ ...opened, run, hold: moment.hold }, request, moment.read));

@@ -9,6 +9,7 @@ import { checkForeignBackups } from "#core/backups/ownership.ts";
 import { beginBackup, heldUntilMs, planBackup, repositoryCreation, settleBackup } from "#core/backups/plan-backup.ts";
 import { isLossReported, isListingDue, type ListingAttempt } from "#core/backups/presence.ts";
 import { isRepositoryMissing, backupRecordOf, repositoryOf, ownsRepository } from "#core/backups/volume-backups.ts";
+import { volumeWrittenBy } from "#core/backups/written-by.ts";
 import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
 import type { NodeId, VolumeId } from "#core/base/ids.ts";
 import { storeSecret } from "#core/commands/access/secret-values.ts";
@@ -385,6 +386,7 @@ export class VolumeBackupController extends Controller {
     const claimed = { ...this.#targetOf(readiness), isNew: target.isNew, onProgress };
     const outcome = await restic.backUp(claimed, {
       hooks: backupHooksOf(queue.state, volume),
+      writtenBy: volumeWrittenBy(queue.state, volume),
       repository: target.repositoryAsWritten,
       retentionPolicy: { ...volume.backup?.keep },
       recoveryPasswords: hasRecoveryPassword ? [] : this.#recoveryPasswordsFor(volume, target),

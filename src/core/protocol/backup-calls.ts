@@ -1,7 +1,7 @@
 // Defines the requests from the coordinator to an agent to run restic on a volume's backup repository. Pure.
 
 import type { BackupRepository } from "../model/volumes/backup-repository.ts";
-import type { Snapshot, SnapshotResult } from "../model/volumes/volume-backup.ts";
+import type { Snapshot, SnapshotResult, WrittenBy } from "../model/volumes/volume-backup.ts";
 import type { ClusterBackupOperations, ClusterResticOperations } from "./cluster-backup-calls.ts";
 import type { PeerListener, PeerRoute } from "./peer-route.ts";
 import type { VerifyOptions, VerifyResult } from "./verify-calls.ts";
@@ -70,6 +70,8 @@ export type SnapshotRequest = {
    * records nothing beside the data. `volume` may then be a path on the host.
    */
   readonly isIndexed?: true;
+  /** The snapshot records it. Agents of davit 0.4.0 do not. */
+  readonly writtenBy?: WrittenBy;
 };
 
 export type RestoreRequest = {

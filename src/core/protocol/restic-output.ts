@@ -9,6 +9,7 @@ import {
   INCOMPLETE_TAG,
   VOLUME_ID_PATTERN_PREFIX,
 } from "./backup-calls.ts";
+import { parseWrittenBy } from "./written-by-pattern.ts";
 
 /** The length of the IDs that restic shows. */
 const SHORT_ID_CHARS = 8;
@@ -66,6 +67,7 @@ function snapshotsOf(listed: readonly SnapshotJson[], parseTime: (iso: string) =
       ...(original === undefined ? {} : { originalId: original.slice(0, SHORT_ID_CHARS) }),
       ...(tags.includes(BEFORE_SKIPPED_TAG) ? { isBeforeSkipped: true } : {}),
       ...volumeIdOf(excludes),
+      ...parseWrittenBy(excludes),
     }))
     .sort((a, b) => a.atMs - b.atMs);
 }

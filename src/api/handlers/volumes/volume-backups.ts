@@ -249,7 +249,8 @@ function rethrowWithHint(error: unknown, repository: string | undefined): never 
   throw new DavitError(error.code, error.message, { hint: missingRepositoryHint(repository), cause: error });
 }
 
-function snapshotView({ id, atMs, bytes, consistency, isIncomplete, isBeforeSkipped }: Snapshot): SnapshotView {
+function snapshotView(snapshot: Snapshot): SnapshotView {
+  const { id, atMs, bytes, consistency, isIncomplete, isBeforeSkipped, deployment, images } = snapshot;
   return {
     id,
     at: toIsoTime(atMs),
@@ -257,5 +258,7 @@ function snapshotView({ id, atMs, bytes, consistency, isIncomplete, isBeforeSkip
     ...optionalField("consistency", consistency),
     ...optionalField("isIncomplete", isIncomplete),
     ...optionalField("isBeforeSkipped", isBeforeSkipped),
+    ...optionalField("deployment", deployment),
+    ...optionalField("images", images),
   };
 }

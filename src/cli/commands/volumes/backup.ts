@@ -17,6 +17,7 @@ import {
 import { DavitError } from "#core/base/errors.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { withShortDigest } from "#core/model/services/image.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { parseDuration } from "../../base/durations.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
@@ -253,11 +254,11 @@ function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[]
       .filter((part) => typeof part === "string")
       .join(" "),
     consistencyLabel(rest),
+    String(rest.deployment ?? "-"),
+    rest.images?.map(withShortDigest).join(", ") ?? "-",
   ]);
-  printResult(
-    context,
-    renderTable(["VOLUME", "ID", "MADE AT", "SIZE", "AGE", "SHOWS"], tableRows, tableWidth(context)),
-  );
+  const heading = ["VOLUME", "ID", "MADE AT", "SIZE", "AGE", "SHOWS", "DEPLOYMENT", "IMAGE"];
+  printResult(context, renderTable(heading, tableRows, tableWidth(context)));
 }
 
 function describeAge(at: string, nowMs: number): string {

@@ -31,7 +31,11 @@ export type BackupSource = Pick<BackupSpec, "repository" | "secretEnv" | "sshKey
  */
 export type BackupConsistency = "moment" | "live" | "before";
 
-export type Snapshot = {
+/** The stack's newest deployment at the time of a backup, and the images that had last run on the data. */
+export type WrittenBy = { readonly deployment?: number; readonly images?: readonly string[] };
+
+/** The fields of `WrittenBy` are absent for the snapshots of davit 0.5.0 or earlier. */
+export type Snapshot = WrittenBy & {
   readonly id: string;
   readonly atMs: number;
   /** The total size of its files. Absent if it was not requested or could not be measured in time. */

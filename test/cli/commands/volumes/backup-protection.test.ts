@@ -135,7 +135,9 @@ describe("whether a backup shows one moment", () => {
     const { davit, backend, setLastBackup } = await deployed({ data: backedUp() });
     setLastBackup({ consistency: "moment", pauseMs: 120 });
     backend.snapshotsOf = () => [{ id: "01d0", atMs: 0 }, MOMENT, { id: "bbbb", atMs: 2, consistency: "live" }];
-    expect((await davit("volume snapshots")).said).toMatch(/AGE +SHOWS\n.*not known\n.*one moment\n.*live files\n/);
+    expect((await davit("volume snapshots")).said).toMatch(
+      /AGE +SHOWS .*\n.*not known .*\n.*one moment .*\n.*live files /,
+    );
     expect((await davit("volume snapshots --json")).said).not.toMatch(/momentMs|internal/);
     expect((await davit("volume inspect shop_data")).said).toMatch(/"consistency": "moment",\s+"pauseMs": 120/);
   });

@@ -214,7 +214,7 @@ test("`volume snapshots` says that a backup is dated in the future", async () =>
   ];
   const cli = new Harness({ client, nowMs });
   await cli.run("volume", "snapshots", "old_data", "--from", "/mnt/nas");
-  expect(cli.stdout).toMatch(/1a2b3c4d .* ago +not known\n.*5e6f7a8b .* in the future/);
+  expect(cli.stdout).toMatch(/1a2b3c4d .* ago +not known .*\n.*5e6f7a8b .* in the future/);
 });
 
 test("before a volume's first backup, `volume snapshots` says how to make one instead of quoting restic", async () => {
@@ -419,7 +419,7 @@ test("`volume snapshots` marks a backup without its `before`, and `volume restor
   ];
   const cli = new Harness({ client });
   for (const verb of ["snapshots", "restore"]) await cli.run("volume", verb, "shop_data", "--from", "/mnt/nas");
-  expect(cli.stdout).toMatch(/aa .* ago +not known\n.* bb .*'before' did not run/);
+  expect(cli.stdout).toMatch(/aa .* ago +not known .*\n.* bb .*'before' did not run/);
   expect(cli.stderr).toContain("--snapshot aa");
 });
 

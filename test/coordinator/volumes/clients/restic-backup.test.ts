@@ -171,3 +171,9 @@ test("a running backup stops when the disk of its repository reaches the reserve
   await expect(backUp()).rejects.toMatchObject({ code: "conflict", kind: "no_space" });
   expect(hasForgotten()).toBe(false);
 });
+
+test("a snapshot records the deployment and the images that wrote its data", async () => {
+  const writtenBy = { deployment: 7, images: ["registry:5000/redis:7"] };
+  await restic.backUp(place, { ...OPTIONS, writtenBy });
+  expect(await restic.listSnapshots(place)).toMatchObject([writtenBy]);
+});

@@ -23,6 +23,7 @@ import {
   parseBackupProgress,
   parseBackupSummary,
 } from "#core/protocol/restic-output.ts";
+import { writtenByPattern } from "#core/protocol/written-by-pattern.ts";
 import { flushArgv, timeBeforeFlush } from "../base/flush.ts";
 import { sourcePathOf } from "../base/volume-access.ts";
 import { fullPath, ignoreMissingFile, walk } from "../base/walk.ts";
@@ -50,7 +51,8 @@ type SnapshotOptions = {
 
 export async function backUp(restic: Restic, request: SnapshotRequest): Promise<SnapshotResult> {
   const { volume, hooks, repository, refuseIfEmpty, previousAtMs = 0, readsAllFiles = false } = request;
-  const { momentId, isIndexed = false } = request;
+  const { momentId, isIndexed = false, writtenBy } = request;
+  const writerMarks = writtenBy === undefined ? [] : [`--exclude=${writtenByPattern(writtenBy)}`];
   const { host, access, signal } = restic;
   const path = await sourcePathOf(host, volume);
   await checkNotLink(volume, path);
@@ -65,7 +67,7 @@ export async function backUp(restic: Restic, request: SnapshotRequest): Promise<
       return await createSnapshotOfMoment(
         restic,
         path,
-        { readsAllFiles, marks: isIndexed ? [] : [`--tag=${INCOMPLETE_TAG}`] },
+        { readsAllFiles, marks: isIndexed ? writerMarks : [`--tag=${INCOMPLETE_TAG}`, ...writerMarks] },
         () => heldViewOf(momentId, volume),
       );
     }
@@ -75,6 +77,7 @@ export async function backUp(restic: Restic, request: SnapshotRequest): Promise<
     const consistency = hooks.before === undefined ? "live" : "before";
     const marks = [
       isBeforeSkipped ? `--tag=${BEFORE_SKIPPED_TAG}` : `--exclude=${CONSISTENCY_PATTERN_PREFIX}${consistency}`,
+      ...writerMarks,
     ];
     return await createSnapshot(restic, path, { readsAllFiles, marks });
   };
