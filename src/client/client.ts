@@ -183,13 +183,17 @@ function containerMethods(transport: Transport) {
     runOneOff: (ref, query, errorPrefix, { backup } = {}) => {
       const path = pathOf("/v1/services/{ref}/run", { ref, ...commandParameters(query) });
       return sendAfterBackup(
-        (headers) => openExec(transport, path, errorPrefix, headers),
+        (headers) => openExec(transport, path, errorPrefix, { headers }),
         backupReaderOf(transport),
         backup,
       );
     },
     copyFiles: (ref, query, errorPrefix) =>
       openExec(transport, pathOf("/v1/tasks/{ref}/files", { ref, ...query }), errorPrefix),
+    readSnapshotFiles: (ref, query, errorPrefix) => {
+      const path = pathOf("/v1/services/{ref}/snapshot-files", { ref, ...query });
+      return openExec(transport, path, errorPrefix, { timeoutMs: SNAPSHOTS_TIMEOUT_MS });
+    },
     connect: (ref, port) => openExec(transport, pathOf("/v1/tasks/{ref}/connect", { ref, port }), `port ${port}`),
   } satisfies Partial<DavitClient>;
 }

@@ -3,7 +3,7 @@
 
 import { DavitError } from "#core/base/errors.ts";
 import { ACK_HEADER, encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
-import type { Transport } from "./transport.ts";
+import type { ApiRequest, Transport } from "./transport.ts";
 import { openWebSocket, upgradeHeaders } from "./websocket.ts";
 
 export type ExecQuery = {
@@ -76,17 +76,19 @@ export async function openExec(
   transport: Transport,
   path: string,
   errorPrefix: string,
-  moreHeaders: Readonly<Record<string, string>> = {},
+  options: Pick<ApiRequest, "timeoutMs" | "headers"> = {},
 ): Promise<ExecStream> {
-  const headers = { ...moreHeaders, ...upgradeHeaders(), [ACK_HEADER]: "1" };
-  const { socket, head } = await transport.upgrade({ method: "GET", path, headers }).catch((error: unknown) => {
-    if (!(error instanceof DavitError) || error.code !== "timeout") throw error;
-    // The coordinator answers only after the task's node has, so the silence may be that node's.
-    throw new DavitError("timeout", `${errorPrefix}: the task's node or the coordinator does not answer`, {
-      hint: "see davit node ls. An edge node whose link is down counts as ready until it misses a heartbeat",
-      cause: error,
+  const headers = { ...options.headers, ...upgradeHeaders(), [ACK_HEADER]: "1" };
+  const { socket, head } = await transport
+    .upgrade({ method: "GET", path, ...options, headers })
+    .catch((error: unknown) => {
+      if (!(error instanceof DavitError) || error.code !== "timeout") throw error;
+      // The coordinator answers only after the task's node has, so the silence may be that node's.
+      throw new DavitError("timeout", `${errorPrefix}: the task's node or the coordinator does not answer`, {
+        hint: "see davit node ls. An edge node whose link is down counts as ready until it misses a heartbeat",
+        cause: error,
+      });
     });
-  });
   const frameHandler = new ExecFrameHandler(errorPrefix);
   const decoder = new ExecFrameDecoder();
   const websocket = openWebSocket(socket, head, {

@@ -101,6 +101,12 @@ export interface DavitClient extends CallRoute {
     query: { readonly path: string; readonly direction: "download" | "upload" },
     errorPrefix: string,
   ): Promise<ExecStream>;
+  /** Streams a tar archive from a path of a service's container, as a backup has it. Standard error names that backup. */
+  readSnapshotFiles(
+    ref: string,
+    query: { readonly snapshot: string; readonly path: string; readonly index?: number | undefined },
+    errorPrefix: string,
+  ): Promise<ExecStream>;
   /** Opens a TCP connection to a port of a task's container. */
   connect(ref: string, port: number): Promise<ExecStream>;
   /**

@@ -56,7 +56,7 @@ export type BackendInput = ContextSources & {
   readonly databases: Pick<DatabaseController, "known" | "refresh">;
   readonly backups: Pick<
     VolumeBackupController,
-    "listSnapshots" | "listSourceSnapshots" | "listEarlierSnapshots" | "progressOf"
+    "listSnapshots" | "listSourceSnapshots" | "listEarlierSnapshots" | "readFiles" | "progressOf"
   >;
   readonly stagingCleanup: Pick<StagingCleanupController, "checkAgain">;
   /** Returns the reason why the host of a removed node has not been cleaned up yet. */

@@ -176,6 +176,7 @@ function volumeCalls(input: BackendInput) {
     earlierSnapshots: (...query) => input.backups.listEarlierSnapshots(...query),
     backupProgress: (id) => input.backups.progressOf(id),
     volumeSnapshots: (volume, viaNode, options) => input.backups.listSnapshots(volume.id, viaNode, options),
+    readSnapshotFiles: (volume, ...query) => input.backups.readFiles(volume.id, ...query),
     listFiles: (id, volume) => input.volumes.listFiles(nodeOf(input, id), volume.name),
     hasWrites: async (id, volume) => {
       const request = { volume: volume.name, known: knownFilesOf(input.queue.state, volume) };

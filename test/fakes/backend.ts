@@ -30,6 +30,7 @@ import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
 import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
 import type { AuditEntry, DavitEvent, CurrentListener } from "#core/model/records.ts";
 import type { DataPlace, FoundDatabase } from "#core/model/volumes/database-files.ts";
+import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 import { applyChanges, type State, type World } from "#core/model/world.ts";
 import type { InspectImageResponse } from "#core/protocol/image-calls.ts";
 import type { TaskStreamRequest } from "#core/protocol/task-streams.ts";
@@ -51,6 +52,7 @@ import { controllerContext } from "./controller-context.ts";
 import { FakePair } from "./fake-pair.ts";
 import { modelMeter, steadyReading } from "./model-usage.ts";
 import type { NodeLogs } from "./node-logs.ts";
+import { FakeSnapshotFiles } from "./snapshot-files.ts";
 import { WorldModel } from "./world-model.ts";
 
 const BOOT_ID = "boot";
@@ -122,8 +124,8 @@ class FakeCluster {
   /** Throws to simulate that the nodes reject a volume move. */
   refuseMove: (targetNode: string) => void | Promise<void> = () => undefined;
   /** The backups of a volume. */
-  snapshotsOf: (volume: string) => readonly { readonly id: string; readonly atMs: number; readonly bytes?: number }[] =
-    () => [];
+  snapshotsOf: (volume: string) => readonly Snapshot[] = () => [];
+  readonly snapshotFiles = new FakeSnapshotFiles();
   progressOfBackups: ReturnType<Backend["backupProgress"]>;
   /** Whether a node's ingress serves the dashboard. */
   dashboardStatusOn: Backend["dashboardStatusOf"] = () => ({ state: "serving" });
@@ -359,6 +361,8 @@ class FakeCluster {
         listSnapshots: async (volume) => this.snapshotsOf(this.model.state.volume.get(volume)?.name ?? ""),
         listSourceSnapshots: async ({ volume }) => this.snapshotsOf(volume),
         listEarlierSnapshots: async ({ volume }) => this.snapshotsOf(volume),
+        readFiles: (volume, _node, request) =>
+          this.snapshotFiles.read(this.model.state.volume.get(volume)?.name ?? "", request),
         progressOf: () => this.progressOfBackups,
       },
       stagingCleanup: { checkAgain: (id) => void this.stagingChecks.push(id) },

@@ -2,6 +2,7 @@
 // record its results; the test decides how large the data is, and what fails.
 
 import type { ClusterBackupBackend } from "#api/backend/cluster-backups.ts";
+import { labelOf } from "#core/backups/cluster/data.ts";
 import { clusterBackupOf, findSaved, heldAfter, isTooLarge } from "#core/backups/cluster/entries.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { NewCode } from "#core/commands/backups/cluster/new-code.ts";
@@ -12,6 +13,7 @@ import type { Update } from "#core/commands/base/command.ts";
 import type { ClusterBackup, RepositorySettings, SavedData, StackEntry } from "#core/model/cluster/cluster-backup.ts";
 import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 import { applyChanges } from "#core/model/world.ts";
+import { FakeSnapshotFiles } from "./snapshot-files.ts";
 import type { WorldModel } from "./world-model.ts";
 
 const DEFAULT_BYTES = 4_096;
@@ -30,6 +32,7 @@ export class FakeClusterBackups implements ClusterBackupBackend {
   /** While this is set, the backup before an update does not end, and has this trouble. */
   delay: string | undefined;
   readonly #attempts = new Map<string, BackupAttempt>();
+  readonly files = new FakeSnapshotFiles();
   readonly #snapshots: (Snapshot & { readonly label: string })[] = [];
   readonly #model: WorldModel;
 
@@ -79,6 +82,9 @@ export class FakeClusterBackups implements ClusterBackupBackend {
     return this.#snapshots.flatMap(({ label, ...snapshot }) => (label === volume ? snapshot : []));
   };
 
+  readonly readFiles: ClusterBackupBackend["readFiles"] = (_settings, label, request) =>
+    this.files.read(label, request);
+
   /** Carries out the requested run, if there is one. */
   readonly work = (): void => {
     const backup = clusterBackupOf(this.#model.state);
@@ -117,7 +123,15 @@ export class FakeClusterBackups implements ClusterBackupBackend {
     const saved = small.map(({ kind, name, node, source }): SavedData => {
       const bytes = this.#factsOf(source).diskBytes;
       const held = heldAfter(findSaved(backup, { kind, name, node }), bytes, backup.run?.isForced === true);
-      return { kind, name, node, bytes, diskBytes: bytes, snapshot: this.#store(name, bytes), ...(held && { held }) };
+      return {
+        kind,
+        name,
+        node,
+        bytes,
+        diskBytes: bytes,
+        snapshot: this.#store(labelOf({ kind, name, node }), bytes),
+        ...(held && { held }),
+      };
     });
     const largeFolders = large.map(({ kind, name, node }) => ({
       kind,

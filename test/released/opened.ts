@@ -131,6 +131,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
       prepareRepository: unreachable,
       newestSnapshots: unreachable,
       snapshotsOf: unreachable,
+      readFiles: nowhere,
     },
     stagingCleanup: nowhere,
     cleanupMessageOf: () => "",

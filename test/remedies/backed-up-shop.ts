@@ -76,6 +76,7 @@ export class BackedUpShop {
     };
     return {
       requireInstalled: async () => undefined,
+      readFiles: () => expect.fail("no remedy reads single files"),
       createRepository: async () => void (this.snapshots ??= []),
       listSnapshots: async () => [...open()],
       verify: async () => ({ files: open().length, bytes: 1 }),

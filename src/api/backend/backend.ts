@@ -38,6 +38,7 @@ import type { BackupProgress, BackupSource, Snapshot } from "#core/model/volumes
 import type { VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { World } from "#core/model/world.ts";
 import type { StorageStatus } from "#core/problems/coordinator.ts";
+import type { SnapshotFiles, SnapshotFilesRequest } from "#core/protocol/backup-calls.ts";
 import type {
   CheckLoginRequest,
   LoginCheck,
@@ -271,6 +272,8 @@ export interface Backend {
     viaNode: NodeId,
     options: { readonly mayInstall: boolean },
   ): Promise<readonly Snapshot[]>;
+  /** Reads a file or folder of a snapshot that `volumeSnapshots` has listed. */
+  readSnapshotFiles(volume: Volume, viaNode: NodeId, request: SnapshotFilesRequest, signal: AbortSignal): SnapshotFiles;
   /** Like `volumeSnapshots`, but for any repository and volume name, so the volume need not exist in the cluster. */
   repositorySnapshots(source: BackupSource, viaNode: NodeId): Promise<readonly Snapshot[]>;
   /** Like `repositorySnapshots`, with the secrets that a deployment is about to store. It measures no sizes. */

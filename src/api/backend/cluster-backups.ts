@@ -5,6 +5,7 @@ import type { BackupAttempt } from "#core/commands/backups/cluster/update-backup
 import type { DataFacts, RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
 import type { Node } from "#core/model/records.ts";
 import type { BackupProgress, Snapshot } from "#core/model/volumes/volume-backup.ts";
+import type { SnapshotFiles, SnapshotFilesRequest } from "#core/protocol/backup-calls.ts";
 
 export type UpdateBackupBackend = {
   /** Returns the backup for which an update of the stack waits. */
@@ -22,6 +23,13 @@ export type ClusterBackupBackend = UpdateBackupBackend & {
   /** Returns how much has arrived of the items that a rebuild is restoring just now. */
   readonly arrivedBytes: () => number;
   readonly inspect: (node: Node, source: string, signal?: AbortSignal) => Promise<DataFacts>;
+  /** Reads a file or folder of a snapshot that `snapshotsOf` has listed. */
+  readonly readFiles: (
+    settings: RepositorySettings,
+    label: string,
+    request: SnapshotFilesRequest,
+    signal: AbortSignal,
+  ) => SnapshotFiles;
   /** Opens the repository with this login, and creates it if there is none. */
   readonly prepareRepository: (settings: RepositorySettings) => Promise<void>;
   /** Returns the newest backup of each volume in the cluster's repository, also of removed ones. */

@@ -160,6 +160,7 @@ function confinedActions(backend: Backend, confinement: Confinement) {
     hasWrites: async (id, record) => await backend.hasWrites(id, volume(record)),
     readVolume: (id, record) => backend.readVolume(id, volume(record)),
     receiveVolume: async (id, record, ...rest) => await backend.receiveVolume(id, volume(record), ...rest),
+    readSnapshotFiles: (record, ...rest) => backend.readSnapshotFiles(volume(record, checkBackupAccess), ...rest),
     volumeSnapshots: async (record, ...rest) =>
       await backend.volumeSnapshots(volume(record, checkBackupAccess), ...rest),
   } satisfies Partial<Backend>;

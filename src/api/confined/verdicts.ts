@@ -85,6 +85,7 @@ export const CLUSTER_BACKUP_VERDICTS: Verdicts<Backend["clusterBackups"]> = {
   beginUpdateBackup: "pass",
   waitForUpdateBackup: "pass",
   endUpdateBackup: "pass",
+  readFiles: "refuse",
   prepareRepository: "refuse",
   newestSnapshots: "refuse",
   snapshotsOf: "refuse",

@@ -139,6 +139,7 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | Refusal>> = {
   "POST /v1/services/{ref}/rollback": ALLOWED,
   "GET /v1/services/{ref}/run": ALLOWED,
   "POST /v1/services/{ref}/scale": ALLOWED,
+  "GET /v1/services/{ref}/snapshot-files": ALLOWED,
   "POST /v1/services/{ref}/start": ALLOWED,
   "POST /v1/services/{ref}/stop": ALLOWED,
   "GET /v1/services/{ref}/tasks": ALLOWED,

@@ -7,6 +7,11 @@ import { stackSpecSchema } from "./service-spec.ts";
 
 const jsonParam = (description: string) => z.exactOptional(z.string().max(65_536).openapi({ description }));
 
+const containerPath = z
+  .string()
+  .max(4_096)
+  .regex(/^\/[^\0]*$/, "must be an absolute path");
+
 export const addOneOffTemplate = endpoint("POST /v1/stacks/{name}/run-templates", {
   summary:
     "Creates a run template from a stack with one service, and returns its ID. Pass the ID to the run endpoint within a minute to start one container. Nothing is deployed",
@@ -45,11 +50,20 @@ export const copyTaskFiles = endpoint("GET /v1/tasks/{ref}/files", {
     "Reads a path in a task's container as a tar archive, or extracts one into a directory, over a WebSocket as for exec",
   access: "deploy",
   query: z.strictObject({
-    path: z
-      .string()
-      .max(4_096)
-      .regex(/^\/[^\0]*$/, "must be an absolute path"),
+    path: containerPath,
     direction: z.enum(["download", "upload"]),
+  }),
+  sends: "socket",
+});
+
+export const readSnapshotFiles = endpoint("GET /v1/services/{ref}/snapshot-files", {
+  summary:
+    "Reads a path of a service's container out of a backup, as a tar archive, over a WebSocket as for exec. Standard error has the backup's ID and time",
+  access: "deploy",
+  query: z.strictObject({
+    snapshot: z.string().min(1).max(64).openapi({ description: "the ID of a backup, or `latest`" }),
+    path: containerPath,
+    index: integerParam("the number of the replica (default: 1)"),
   }),
   sends: "socket",
 });

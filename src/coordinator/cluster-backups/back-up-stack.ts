@@ -1,6 +1,7 @@
 // Saves the data of one stack, and returns its entry for the index. Dumps come first, then all that shows one moment,
 // and last the files that are read live. So a file is never older than the row that names it.
 
+import { labelOf } from "#core/backups/cluster/data.ts";
 import { findSaved, heldAfter, isTooLarge, missingDataError } from "#core/backups/cluster/entries.ts";
 import { linkedGroupOf, type MomentResult, stackMomentWarnings } from "#core/backups/moments.ts";
 import { writtenByOf } from "#core/backups/written-by.ts";
@@ -78,7 +79,7 @@ async function inspectAll({ client, backup, plan, signal }: StackBackupInput): P
     const facts = await client.inspect(data.holder, data.source, signal);
     const failure = facts.kind === "missing" ? missingDataError(data, findSaved(backup, data)) : undefined;
     if (failure !== undefined) throw new DavitError("conflict", failure);
-    found.set(data, { ...data, facts, label: data.kind === "host_folder" ? `${data.node}:${data.name}` : data.name });
+    found.set(data, { ...data, facts, label: labelOf(data) });
   });
   return plan.data.flatMap((data) => found.get(data) ?? []);
 }

@@ -20,7 +20,7 @@ export type MomentSession = {
   readonly close: () => Promise<void>;
 };
 
-export type ClusterBackupClient = {
+export type ClusterBackupClient = Pick<RepositoryClient, "readFiles"> & {
   /** Installs restic on the target's node, unless it is there. */
   readonly open: (target: BackupTarget) => Promise<Pick<MomentRepository, "run" | "runAfterHook">>;
   /** Creates the repository in a format that all `nodes` can read. */
@@ -47,6 +47,7 @@ export function createClusterBackupClient(client: RepositoryClient, operations: 
         throw new DavitError("conflict", `this folder cannot hold backups: ${risk}. Choose another repository`);
       await client.init(target, await client.newestCommonFormat(nodes));
     },
+    readFiles: client.readFiles,
     inspect: (node, source, signal) => operations.call(node, "inspectData", { source }, { signal }),
     clearIncomingFolder: async (node, source) =>
       (await operations.call(node, "clearIncomingFolder", { source })).obstacle,

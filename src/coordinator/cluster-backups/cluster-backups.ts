@@ -42,6 +42,8 @@ export function createClusterBackups(
     arrivedBytes: () => rebuild.arrivedBytes,
     inspect: client.inspect,
     ...updateBackendOf(updates),
+    readFiles: (settings, label, request, signal) =>
+      client.readFiles({ ...targetOf(settings, label), signal }, request),
     prepareRepository: async (settings) => {
       const target = targetOf(settings, INDEX_LABEL);
       try {

@@ -4,6 +4,7 @@
 
 import { recoveryPassword } from "#auth/recovery-key.ts";
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
+import { chooseFileReader } from "#core/backups/files/choose-snapshot.ts";
 import { type MomentPlan, planMoment, settleMoment } from "#core/backups/moments.ts";
 import { checkForeignBackups } from "#core/backups/ownership.ts";
 import { beginBackup, heldUntilMs, planBackup, repositoryCreation, settleBackup } from "#core/backups/plan-backup.ts";
@@ -56,6 +57,7 @@ import {
   PASSWORD_SECRET,
 } from "#core/model/volumes/volume-backup.ts";
 import { applyChanges, copyState, type State } from "#core/model/world.ts";
+import type { SnapshotFiles, SnapshotFilesRequest } from "#core/protocol/backup-calls.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { clusterTargetOf, type ReadyBackup, sourceTargetOf, type Target, volumeTargetOf } from "./backup-targets.ts";
@@ -136,6 +138,21 @@ export class VolumeBackupController extends Controller {
     if (readiness.kind !== "proceed") throw unreadableError(readiness);
     if (!mayInstall) await restic.requireInstalled(readiness.node);
     return await this.#listAndRecord(volumeId, await this.#findTargetToRead(readiness), { withSizes: true });
+  }
+
+  /** Reads a file or folder of a snapshot that `listSnapshots` has listed on that node. */
+  async *readFiles(
+    volumeId: VolumeId,
+    nodeId: NodeId,
+    request: SnapshotFilesRequest,
+    signal: AbortSignal,
+  ): SnapshotFiles {
+    const { queue, worldOf } = this.context;
+    const readiness = repositoryReadiness(worldOf(queue.state), backupRecordOf(queue.state, volumeId), nodeId, "read");
+    if (readiness.kind !== "proceed") throw unreadableError(readiness);
+    const target = await this.#findTargetToRead(readiness);
+    const node = chooseFileReader(queue.state, target);
+    return yield* this.#input.restic.readFiles({ ...target, node, signal }, request);
   }
 
   /** Like `listSnapshots`, but takes the location of the backups, so the volume does not need to exist. */

@@ -65,7 +65,7 @@ export const FIRST_PROTOCOL = {
   heldRequests: 10,
   /** Agents ignore health checks that fail during a pause on another node. */
   pauseReports: 11,
-  /** Agents back up folders of their host, share a moment with other nodes, and restore data for a rebuild. */
+  /** Agents back up folders of their host, share a moment, restore data for a rebuild, and read single files. */
   clusterBackups: 11,
 } as const;
 

@@ -70,7 +70,7 @@ export type SnapshotRequest = {
    * records nothing beside the data. `volume` may then be a path on the host.
    */
   readonly isIndexed?: true;
-  /** The snapshot records it. Agents of davit 0.4.0 do not. */
+  /** The snapshot records it. Agents of davit 0.5.0 ignore it. */
   readonly writtenBy?: WrittenBy;
 };
 
@@ -83,6 +83,12 @@ export type RestoreRequest = {
    */
   readonly deletableFingerprint?: string | undefined;
 };
+
+/** `path` begins at the folder that was backed up, which itself is "/". `name` is its name in the archive. */
+export type SnapshotFilesRequest = { readonly snapshot: string; readonly path: string; readonly name: string };
+/** Only with `read` is there any output. `special` is a symbolic link, a pipe or a device. */
+export type SnapshotFilesResult = "read" | "missing" | "special";
+export type SnapshotFiles = AsyncGenerator<Uint8Array, SnapshotFilesResult>;
 
 /** A retention policy, such as `{ daily: 7 }`. */
 export type Retention = Readonly<Record<string, number>>;
@@ -115,6 +121,11 @@ export type ResticOperations = ClusterResticOperations & {
   /** Lists the snapshots that `forgetSnapshots` would remove. */
   listExpiredSnapshots: { input: { readonly keep: Retention }; result: readonly Snapshot[] };
   removeSnapshots: { input: { readonly snapshots: readonly string[] }; result: null };
+  /**
+   * Outputs a file or folder of a snapshot as a tar archive. It needs the feature `clusterBackups`. It opens the
+   * repository several times, so that must not be on another node.
+   */
+  readSnapshotFiles: { input: SnapshotFilesRequest; result: SnapshotFilesResult };
   /** Restores a snapshot into the staging volume, a temporary volume whose data later replaces the volume's data. */
   restoreSnapshot: { input: RestoreRequest; result: null };
   /**

@@ -219,7 +219,7 @@ function parseText(field: Buffer): string {
 }
 
 /** Parses octal digits, or a binary number for sizes of 8 GiB and more. */
-function parseNumber(field: Buffer): number {
+export function parseNumber(field: Buffer): number {
   if (field[0] === 0x80) return field.subarray(1).reduce((sum, byte) => sum * 256 + byte, 0);
   return Number(`0o0${parseText(field).trim()}`);
 }

@@ -51,6 +51,7 @@ describe("what a confined token sees", () => {
       exec: '?argv=["sh"]',
       connect: "?port=80",
       files: "?path=/&direction=download",
+      "snapshot-files": "?path=/&snapshot=latest",
     };
     const revision = backend.revision();
     for (const { route, method, path, body } of ENDPOINTS.values()) {

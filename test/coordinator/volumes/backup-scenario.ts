@@ -77,6 +77,10 @@ export class Scenario {
       newPassword: (name) => createSecretEncrypter(KEY)(name, new Uint8Array(randomBytes(8))),
       restic: {
         requireInstalled: () => Promise.reject(new Error("restic is not installed")),
+        readFiles: async function* ({ node }) {
+          yield Buffer.from(node.name);
+          return "read";
+        },
         createRepository: async ({ repository, secrets }) => {
           this.logins.push({ repository, secrets });
           if (this.loginError !== undefined) throw new Error(this.loginError);

@@ -149,3 +149,13 @@ test("a restore that is requested during a backup takes the backup before, and t
   await story.run();
   expect([story.snapshots.length, story.restoredSnapshot, story.hasAppliedRetention]).toEqual([2, "a0", false]);
 });
+
+test("single files of a backup on another node are read by that node", async () => {
+  const story = new Scenario([]);
+  const [first, second] = story.shop.world.state.node.values();
+  await story.backUp({ repository: `${second?.name}:/mnt` });
+  const request = { snapshot: "a0", path: "/", name: "data" };
+  const { signal } = new AbortController();
+  const files = story.controller.readFiles(story.record.id, first?.id ?? expect.fail("no node"), request, signal);
+  expect((await Array.fromAsync(files)).join()).toBe(second?.name);
+});

@@ -50,6 +50,10 @@ export class SimBackupClient implements ClusterBackupClient {
     runAfterHook: () => Promise.reject(new Error(`${BROKEN_INVARIANT}: no volume has a command`)),
   });
 
+  readonly readFiles = (): never => {
+    throw new Error(`${BROKEN_INVARIANT}: no user copies single files`);
+  };
+
   readonly create: ClusterBackupClient["create"] = (target) =>
     this.#call(target, () => this.#input.repository.create());
 

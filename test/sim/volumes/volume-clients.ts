@@ -122,6 +122,9 @@ export class SimVolumeClients implements VolumeClients {
 
   readonly restic: VolumeClients["restic"] = {
     requireInstalled: (node) => this.#call(node, undefined, () => undefined),
+    readFiles: () => {
+      throw new Error(`${BROKEN_INVARIANT}: no user copies single files`);
+    },
     createRepository: ({ node }) => this.#call(node, undefined, () => undefined),
     backUp: ({ node, sourceVolumeName }, { retentionPolicy, refuseIfEmpty, heldUntilMs }) =>
       this.#call(node, `back up ${sourceVolumeName}`, (disk) => {

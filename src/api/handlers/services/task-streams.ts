@@ -19,6 +19,7 @@ import { encryptSecrets } from "../access/secrets.ts";
 import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
 import { openOneOff } from "./one-off.ts";
 import { checkOneOffDatabases } from "./shared-databases.ts";
+import { serveSnapshotFiles } from "./snapshot-files.ts";
 
 export function taskStreamHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -52,6 +53,8 @@ export function taskStreamHandlers(deps: ApiDependencies): Handlers<typeof contr
         backend.openTaskStream(id, { kind: "copy", containerId, path, direction }),
       );
     },
+    "GET /v1/services/{ref}/snapshot-files": ({ params, query, actor, c }) =>
+      serveSnapshotFiles({ deps, actor, c }, params.ref, query),
     "GET /v1/tasks/{ref}/connect": async ({ params, query: { port }, actor, c }) => {
       const { id, view, node } = authorizeTask(actor, c, "task.connect", params.ref);
       await writeAuditEntry(deps, actor, "task.connect", view.name, `connects to port ${port}`);

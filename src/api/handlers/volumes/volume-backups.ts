@@ -97,7 +97,7 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
       findEarlierBackups(deps, actor, params.name, body),
     "DELETE /v1/volumes/{ref}/restore": ({ params, ...request }) =>
       runCommand(request, "volume.cancel_restore", params.ref, cancelRestore),
-    "GET /v1/volumes/{ref}/snapshots": ({ params, query, actor }) => snapshotViews(deps, actor, params.ref, query.node),
+    "GET /v1/volumes/{ref}/snapshots": ({ params, query, actor }) => snapshotViews(deps, actor, params.ref, query),
     "POST /v1/volumes/{ref}/snapshots/search": async ({ params: { ref }, body, actor }) =>
       (await resolveSourceSnapshots(deps, actor, "volume.search_snapshots", { ref, ...body })).snapshots.map(
         snapshotView,
@@ -136,17 +136,19 @@ async function prepareRestore<Input extends RestoreInput>(
   return restore({ ...input, deletableFingerprint: nodeId && (await backend.volumeFingerprint(nodeId, name)) });
 }
 
-async function snapshotViews(
+/** Lists both kinds of backups, oldest first. If the cluster's have `wantedId`, the volume's own may be out of reach. */
+export async function snapshotViews(
   deps: ApiDependencies,
   actor: Actor,
   ref: string,
-  nodeRef: string | undefined,
+  { node: nodeRef, wantedId }: { readonly node?: string; readonly wantedId?: string },
 ): Promise<readonly SnapshotView[]> {
   const { state } = deps.backend.world();
   const volume = findByNameOrId("volume", state.volume.values(), ref);
   const { keptBackups } = backupRecordOf(state, volume.id);
   const ofCluster = await listClusterSnapshots(deps, actor, volume);
   const own = await listSnapshots(deps, actor, ref, nodeRef).catch((error: unknown) => {
+    if (ofCluster.some(({ id }) => id === wantedId)) return [];
     if (ofCluster.length > 0 && error instanceof DavitError && error.code === "not_found") return [];
     throw error;
   });
@@ -235,7 +237,12 @@ function checkHasSnapshot(
 }
 
 /** Returns the node that reads the backup repository: the requested node, or one that davit chooses. */
-function readerNodeOf(world: World, name: string, volume: Volume | undefined, nodeRef: string | undefined): Node {
+export function readerNodeOf(
+  world: World,
+  name: string,
+  volume: Volume | undefined,
+  nodeRef: string | undefined,
+): Node {
   if (nodeRef !== undefined) return findByNameOrId("node", world.state.node.values(), nodeRef);
   const node = chooseReaderNode(world, volume?.id);
   if (node !== undefined) return node;
@@ -249,7 +256,7 @@ function rethrowWithHint(error: unknown, repository: string | undefined): never 
   throw new DavitError(error.code, error.message, { hint: missingRepositoryHint(repository), cause: error });
 }
 
-function snapshotView(snapshot: Snapshot): SnapshotView {
+export function snapshotView(snapshot: Snapshot): SnapshotView {
   const { id, atMs, bytes, consistency, isIncomplete, isBeforeSkipped, deployment, images } = snapshot;
   return {
     id,

@@ -8,22 +8,27 @@ import { tmpdir } from "node:os";
 import { basename, dirname, join, posix, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import type { ExecStream } from "#client/exec.ts";
+import { formatAge } from "#client/units.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
+import type { SnapshotView } from "#contract/volumes/backups.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
+import { parsedFlag } from "../../base/flags.ts";
 import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
 import { confirmFolderStack } from "../../operations/project/other-project.ts";
 import { findService, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "../../operations/project/project.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
 
+type CpFlags = ProjectFlags & YesFlag & { readonly index?: number; readonly snapshot?: string };
 type OpenArchive = (direction: "download" | "upload", path: string) => Promise<ExecStream>;
 
 const COPY_OPTIONS = { recursive: true, verbatimSymlinks: true, preserveTimestamps: true } as const;
 
-export const cp = buildCommand<ProjectFlags & YesFlag & { readonly index?: number }, [string, string], CliContext>({
+export const cp = buildCommand<CpFlags, [string, string], CliContext>({
   docs: {
     brief: "copy files from or to a service's containers: davit cp web:/app/log.txt .",
     fullDescription:
-      "Copies a file or directory from the first running task of a service, or into all its running tasks. 'DIR/.' copies the contents of a directory. The local path '-' means a tar archive on standard input or output. An overwritten file keeps its owner, and a new file in a volume belongs to the program's user. Files outside volumes are lost when a task is replaced.",
+      "Copies a file or directory from the first running task of a service, or into all its running tasks. 'DIR/.' copies the contents of a directory. The local path '-' means a tar archive on standard input or output. An overwritten file keeps its owner, and a new file in a volume belongs to the program's user. Files outside volumes are lost when a task is replaced. With --snapshot, the source is read from a backup, also while the service is stopped.",
   },
   parameters: {
     aliases: { ...PROJECT_ALIASES, y: "yes" },
@@ -34,10 +39,17 @@ export const cp = buildCommand<ProjectFlags & YesFlag & { readonly index?: numbe
         { parse: String, placeholder: "TARGET", brief: "a local path, or SERVICE:PATH" },
       ],
     },
-    flags: { index: INDEX_FLAG, ...PROJECT_FLAGS, yes: YES_FLAG },
+    flags: {
+      index: INDEX_FLAG,
+      snapshot: parsedFlag("ID", String, "copy out of this backup, or out of the 'latest'"),
+      ...PROJECT_FLAGS,
+      yes: YES_FLAG,
+    },
   },
   async func(flags, source, target) {
     const [from, to] = [parseContainerPath(source), parseContainerPath(target)];
+    const { snapshot } = flags;
+    if (snapshot !== undefined) return await copyFromBackup(this, { ...flags, snapshot }, source, target);
     const remote = from ?? to;
     if (remote === undefined || (from !== undefined && to !== undefined))
       throw new DavitError("invalid_input", "exactly one of the two paths must be in a container", {
@@ -49,17 +61,65 @@ export const cp = buildCommand<ProjectFlags & YesFlag & { readonly index?: numbe
       throw new DavitError("invalid_input", "standard input can be copied into only one task", {
         hint: "choose one with --index",
       });
-    const client = await this.client();
-    for (const task of from === undefined ? tasks : [tasks[0]]) {
-      const remoteLabel = `${task.name}:${remote.path}`;
-      const description = from === undefined ? `${source} to ${remoteLabel}` : `${remoteLabel} to ${target}`;
-      const open: OpenArchive = (direction, path) =>
-        client.copyFiles(task.id, { direction, path }, `cannot copy ${description}`);
-      await (from === undefined ? upload(this, open, source, remote.path) : download(this, open, remote.path, target));
-      printInfo(this, `copied ${description}`);
-    }
+    if (from === undefined) return await uploadToTasks(this, tasks, { source, label: source }, remote.path);
+    const [client, [task]] = [await this.client(), tasks];
+    const description = `${task.name}:${remote.path} to ${target}`;
+    const open: OpenArchive = (direction, path) =>
+      client.copyFiles(task.id, { direction, path }, `cannot copy ${description}`);
+    await download(this, open, remote.path, target);
+    printInfo(this, `copied ${description}`);
   },
 });
+
+/** If the target is in a container, the files pass through a temporary directory of this machine. */
+async function copyFromBackup(
+  context: CliContext,
+  flags: CpFlags & { readonly snapshot: string },
+  source: string,
+  target: string,
+): Promise<void> {
+  const { snapshot, index } = flags;
+  const [from, to] = [parseContainerPath(source), parseContainerPath(target)];
+  if (from === undefined || snapshot === "")
+    throw new DavitError(
+      "invalid_input",
+      "--snapshot needs the ID of a backup, and a source of the form SERVICE:PATH",
+      {
+        hint: "write davit cp --snapshot latest web:/data/file .",
+      },
+    );
+  const [client, service] = [await context.client(), await findService(context, flags, from.service)];
+  const open: OpenArchive = (_direction, path) =>
+    client.readSnapshotFiles(service.id, { snapshot, path, index }, `cannot copy ${source} from its backup`);
+  const downloadTo = async (place: string): Promise<string> => {
+    const { id, at } = JSON.parse(await download(context, open, from.path, place)) as SnapshotView;
+    return `${service.name}:${from.path} from backup ${id} (${formatAge(at, context.nowMs())} ago)`;
+  };
+  if (to === undefined) return printInfo(context, `copied ${await downloadTo(target)} to ${target}`);
+  if (!(await confirmFolderStack(context, flags, "copy into", [to.service]))) return;
+  const tasks = await findRunningTasks(context, await findService(context, flags, to.service), index);
+  await withTemporaryDirectory(tmpdir(), async (staging) => {
+    const copy = join(staging, posix.basename(posix.resolve(from.path)));
+    const label = await downloadTo(copy);
+    await uploadToTasks(context, tasks, { source: from.path.endsWith("/.") ? `${copy}/.` : copy, label }, to.path);
+  });
+}
+
+async function uploadToTasks(
+  context: CliContext,
+  tasks: readonly TaskView[],
+  { source, label }: { readonly source: string; readonly label: string },
+  targetPath: string,
+): Promise<void> {
+  const client = await context.client();
+  for (const task of tasks) {
+    const description = `${label} to ${task.name}:${targetPath}`;
+    const open: OpenArchive = (direction, path) =>
+      client.copyFiles(task.id, { direction, path }, `cannot copy ${description}`);
+    await upload(context, open, source, targetPath);
+    printInfo(context, `copied ${description}`);
+  }
+}
 
 /**
  * Parses `SERVICE:PATH`. Returns undefined for a local path. As in Docker, a local path with a colon must start with
@@ -70,8 +130,11 @@ function parseContainerPath(text: string): { readonly service: string; readonly 
   return service === undefined ? undefined : { service, path: `/${path}` };
 }
 
-/** Extracts into a temporary directory first, so that a broken download leaves the target as it was. */
-async function download(context: CliContext, open: OpenArchive, path: string, targetText: string): Promise<void> {
+/**
+ * Extracts into a temporary directory first, so that a broken download leaves the target as it was. Returns what
+ * `readArchive` does.
+ */
+async function download(context: CliContext, open: OpenArchive, path: string, targetText: string): Promise<string> {
   if (targetText === "-") {
     const { writeStdoutBytes } = context;
     if (writeStdoutBytes === undefined)
@@ -83,12 +146,13 @@ async function download(context: CliContext, open: OpenArchive, path: string, ta
   const parent = isIntoDirectory ? target : dirname(target);
   if (!isDirectory(parent)) throw new DavitError("invalid_input", `there is no directory ${parent}`);
   const name = posix.basename(posix.resolve(path));
+  let note = "";
   await withTemporaryDirectory(parent, async (staging) => {
     const stream = await open("download", path.replace(/\/\.$/, "/"));
     const tar = startTar(["-x", "--no-same-owner", "-f", "-", "-C", staging]);
     const write = (bytes: Uint8Array) => new Promise<void>((done) => void tar.stdin.write(bytes, () => done()));
     try {
-      await readArchive(stream, write);
+      note = await readArchive(stream, write);
     } finally {
       tar.stdin.end();
       await tar.exited.catch(() => undefined);
@@ -101,17 +165,22 @@ async function download(context: CliContext, open: OpenArchive, path: string, ta
     if (isDirectory(destination)) cpSync(extracted, destination, COPY_OPTIONS);
     else renameSync(extracted, destination);
   });
+  return note;
 }
 
-async function readArchive(stream: ExecStream, write: (bytes: Uint8Array) => Promise<void>): Promise<void> {
+/** Returns the stream's standard error, in which a backup names itself. */
+async function readArchive(stream: ExecStream, write: (bytes: Uint8Array) => Promise<void>): Promise<string> {
   stream.end();
   let written = Promise.resolve();
-  stream.onOutput((_name, bytes) => {
+  let note = "";
+  stream.onOutput((name, bytes) => {
+    if (name === "stderr") return void (note += Buffer.from(bytes).toString());
     stream.setOutputPaused(true);
     written = write(bytes).then(() => stream.setOutputPaused(false));
   });
   await stream.exited;
   await written;
+  return note;
 }
 
 async function upload(context: CliContext, open: OpenArchive, sourceText: string, path: string): Promise<void> {

@@ -15,6 +15,8 @@ import {
   type ResticInput,
   type ResticOperation,
   type ResticResult,
+  type SnapshotFiles,
+  type SnapshotFilesRequest,
 } from "#core/protocol/backup-calls.ts";
 import type { MomentOutcome } from "#core/protocol/moment-calls.ts";
 import type { PeerRoute } from "#core/protocol/peer-route.ts";
@@ -87,6 +89,8 @@ export type RepositoryClient = {
   /** Creates the repository with this format version, unless it exists. Returns true if it is known to be new. */
   readonly init: (target: BackupTarget, format: number) => Promise<boolean>;
   readonly run: RunRestic;
+  /** The target's node must reach the repository by itself. */
+  readonly readFiles: (target: BackupTarget, request: SnapshotFilesRequest) => SnapshotFiles;
   readonly afterHookOf: (target: BackupTarget) => MomentRepository["runAfterHook"];
   readonly momentsOn: (node: Node) => HoldMoment;
   /**
@@ -118,6 +122,10 @@ export function createRepositoryClient(transports: CopyTransports, runOnOldAgent
     requireInstalled: (node) => requireRestic(shell(node), node.name),
     run: (target, name, input) =>
       target.hasOldAgent === true ? runOnOldAgent(target, name, input) : runOnAgent(transports, target, name, input),
+    readFiles: (target, input) => {
+      const { node, signal } = target;
+      return operations.stream(node, "readSnapshotFiles", { access: repositoryAccessOf(target), input }, { signal });
+    },
     init: async (target, format) => {
       const { node, repositoryNode = node, hasOldAgent } = target;
       const [access, input] = [repositoryAccessOf(target), { format }];

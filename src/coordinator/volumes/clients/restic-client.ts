@@ -56,7 +56,7 @@ export type BackupOutcome = Omit<CreatedSnapshot, "readFailure" | "beforeFailure
   readonly storage?: BackupStorage | undefined;
 };
 
-export type ResticClient = Pick<RepositoryClient, "requireInstalled"> & {
+export type ResticClient = Pick<RepositoryClient, "requireInstalled" | "readFiles"> & {
   /** Creates the repository unless it exists, in a format that all `nodes` can read. True if it is known to be new. */
   readonly createRepository: (target: BackupTarget, nodes: readonly Node[]) => Promise<boolean | void>;
   /** Rejects if a file could not be read. Old backups are removed only after a success. */
@@ -93,6 +93,9 @@ type Repository = MomentRepository & {
 export function createResticClient(client: RepositoryClient): ResticClient {
   return {
     requireInstalled: client.requireInstalled,
+    readFiles: async function* (target, request) {
+      return yield* client.readFiles((await openRepository(client, target)).target, request);
+    },
     createRepository: async (target, nodes) => {
       const risk = await client.unsafeFolderReason(target);
       if (risk !== undefined)

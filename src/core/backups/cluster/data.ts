@@ -61,6 +61,11 @@ export function isSameData(a: DataName, b: DataName): boolean {
   return a.kind === b.kind && a.name === b.name && (a.kind !== "host_folder" || a.node === b.node);
 }
 
+/** Returns the name under which the cluster's repository has the snapshots of this data. */
+export function labelOf({ kind, name, node }: DataName): string {
+  return kind === "host_folder" ? `${node}:${name}` : name;
+}
+
 /** Returns the words with which `--include` and `--exclude` can mean this data. */
 export function namesOf({ name, volume }: ClusterData): readonly string[] {
   return volume === undefined ? [name] : [name, volume.name, declaredVolumeName(volume)];

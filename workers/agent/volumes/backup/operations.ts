@@ -20,6 +20,7 @@ import { inspectData, restoreInPlace } from "./in-place.ts";
 import { createRepositoryFiles, storeRepository } from "./remote-init.ts";
 import { type Restic, withRestic } from "./restic.ts";
 import { restoreSnapshot, verifySnapshot } from "./restore.ts";
+import { readSnapshotFiles } from "./snapshot-files.ts";
 import {
   addPassword,
   forget,
@@ -80,6 +81,7 @@ export function createBackupOperations(
     forgetSnapshots: resticOperation((restic, { keep }) => forgetSnapshots(restic, keep).then(noResult)),
     listExpiredSnapshots: resticOperation((restic, { keep }) => listExpiredSnapshots(restic, keep)),
     removeSnapshots: resticOperation((restic, { snapshots }) => forget(restic, snapshots).then(noResult)),
+    readSnapshotFiles: resticOperation((restic, input) => readSnapshotFiles(restic, input, restic.host.output)),
     restoreSnapshot: withBackupLock(
       withStagingLock(resticOperation((restic, input) => restoreSnapshot(restic, input).then(noResult))),
     ),

@@ -11,6 +11,12 @@ import { ignoreMissingFile } from "../base/walk.ts";
 const JOURNAL_SUFFIXES = ["-wal", "-shm", "-journal"];
 const PERMISSION_BITS = 0o777;
 
+/** Returns the path of the database if `path` names one of its journals, and otherwise `path` itself. */
+export function databaseOf(path: string): string {
+  const suffix = JOURNAL_SUFFIXES.find((candidate) => path.endsWith(candidate)) ?? "";
+  return path.slice(0, path.length - suffix.length);
+}
+
 /** `path` is the folder with the restored data. No task may use it yet. */
 export async function applySqliteCopies(path: string): Promise<void> {
   const copies = join(path, SNAPSHOT_FOLDER);
