@@ -119,7 +119,7 @@ export const PARTS: readonly Part[] = [
   lab(
     "extended",
     "long-lab",
-    "test/lab/backups/{backup-logins,many-backups,sftp-backups}.*",
+    "test/lab/backups/{backup-logins,many-backups,sftp-backups,snapshot-files}.*",
     "test/lab/cluster/packages.*",
     "test/lab/cluster/packages-download.*",
     "test/lab/monitoring/usage.*",
