@@ -13,6 +13,7 @@ type Image = {
   readonly command: readonly string[];
   readonly ports?: readonly string[];
   readonly volumes?: readonly string[];
+  readonly stopSignal?: string;
   /** The command of its HEALTHCHECK. */
   readonly check?: readonly string[];
 };
@@ -25,6 +26,14 @@ const REDIS: Image = {
   command: ["redis-server", "--protected-mode", "no", "--dir", "/data", "--appendonly", "yes"],
   ports: ["6379/tcp"],
   volumes: ["/data"],
+};
+const POSTGRES_15: Image = {
+  layers: ["postgres", "postgres-entrypoint"],
+  entrypoint: ["docker-entrypoint.sh"],
+  command: ["postgres"],
+  ports: ["5432/tcp"],
+  volumes: ["/var/lib/postgresql/data"],
+  stopSignal: "SIGINT",
 };
 const IMAGES: Readonly<Record<string, Image>> = {
   base: { layers: ["php", "redis", "mariadb-client"], command: ["sh"] },
@@ -44,6 +53,13 @@ const IMAGES: Readonly<Record<string, Image>> = {
   },
   redis: REDIS,
   checked: { ...REDIS, check: ["redis-cli", "-e", "ping"] },
+  valkey: { ...REDIS, layers: ["redis", "glibc", "valkey"] },
+  postgres15: POSTGRES_15,
+  postgres18: {
+    ...POSTGRES_15,
+    layers: ["glibc", "postgres-entrypoint", "postgres-18"],
+    volumes: ["/var/lib/postgresql"],
+  },
   postgres: {
     layers: ["postgres"],
     entrypoint: ["start-postgres"],
@@ -104,6 +120,7 @@ function configOf(image: Image, version: number, layers: readonly Descriptor[]):
       Env: ["PATH=/usr/sbin:/usr/bin:/bin", `VER=${version}`],
       ExposedPorts: setOf(image.ports),
       Volumes: setOf(image.volumes),
+      StopSignal: image.stopSignal,
       Healthcheck: image.check && { Test: ["CMD", ...image.check] },
     },
     rootfs: { type: "layers", diff_ids: layers.map(({ digest }) => digest) },

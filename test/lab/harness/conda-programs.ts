@@ -1,6 +1,6 @@
 // Provides programs that Debian 12 lacks or has too old: restic 0.18, an rclone that can be an S3 server, Traefik,
-// actionlint, and the newest docker, Buildx and Compose. They are static binaries from conda-forge, in the cache that
-// all labs share.
+// actionlint, Valkey, PostgreSQL 18, and the newest docker, Buildx and Compose. They are from conda-forge, in the cache
+// that all labs share. All but the two databases are static binaries.
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -15,6 +15,8 @@ const PACKAGES = {
   "docker-buildx": "docker-buildx>=0.20",
   traefik: "traefik=3.7",
   actionlint: "actionlint>=1.7.12",
+  "valkey-server": "valkey-server=9",
+  postgres: "postgresql=18",
 } as const;
 
 /** Returns the path of the program. LAB_RESTIC, LAB_DOCKER_COMPOSE and the like can point to existing binaries. */
@@ -29,6 +31,6 @@ export async function condaProgram(name: keyof typeof PACKAGES): Promise<string>
   const failure = await runCommand(argv, { timeoutMs: 600_000 }).then(({ stderr }) => stderr, String);
   if (existsSync(path)) return path;
   throw new Error(
-    `this test needs ${PACKAGES[name]}: install micromamba, which fetches it from conda-forge, or name a static binary with ${variable}. micromamba failed: ${failure}`,
+    `this test needs ${PACKAGES[name]}: install micromamba, which fetches it from conda-forge, or name its binary with ${variable}. micromamba failed: ${failure}`,
   );
 }
