@@ -22,6 +22,7 @@ const SUITES = [
     "plain-updates",
     "quick-releases",
     "quick-rebuild",
+    "quick-undo",
     "database-backups",
     "quick-apps",
   ],

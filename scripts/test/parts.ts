@@ -115,6 +115,8 @@ export const PARTS: readonly Part[] = [
   lab("database-backups", "long-lab", "test/lab/backups/database-backups.*"),
   lab("rebuild", "long-lab", "test/lab/rebuild/*"),
   lab("quick-rebuild", "long-lab", "test/lab/rebuild/quick-rebuild.*"),
+  lab("undo", "long-lab", "test/lab/undo/*"),
+  lab("quick-undo", "long-lab", "test/lab/undo/quick-undo.*"),
   // Details, and many repetitions.
   lab(
     "extended",
@@ -133,7 +135,7 @@ export const PARTS: readonly Part[] = [
   ),
   lab("tutorial", "tutorial", "test/lab/tutorial/*"),
   lab("rented", "tutorial", "test/lab/tutorial/rented.*"),
-  lab("bad-days", "tutorial", "test/lab/tutorial/bad-days.*"),
+  lab("bad-days", "tutorial", "test/lab/tutorial/bad-days*"),
   unit("workflows", "test/packages/actionlint.*"),
   program("package", "bun scripts/package.ts"),
   program("smoke", "bun scripts/smoke.ts"),

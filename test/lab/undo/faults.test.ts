@@ -1,0 +1,92 @@
+// Kills the coordinator or an agent at each stage of an undo, and at random times. The application has data on two
+// nodes. Its tasks report the versions of their code and data 20 times a second, which shows any mixture.
+
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { type Cluster, waitUntil } from "../harness/cluster.ts";
+import { testLab } from "../harness/lab.ts";
+import { notes } from "./applications.ts";
+import { startClusterWithServer, turnOnBackups } from "./backed-up-cluster.ts";
+import { Deployment, UNDO } from "./deployment.ts";
+import { Witness } from "./witness.ts";
+
+const STAGES = ["preparing", "stopping", "swapping", "starting"];
+const VICTIMS = ["the coordinator", "the agent of n1", "the agent of n2"];
+/** A stage can pass between two polls. The round is then repeated. */
+const MAX_ATTEMPTS = 3;
+const POLL_MS = 5;
+const TIMEOUT_MS = 900_000;
+
+const lab = testLab();
+const witness = new Witness();
+let cluster: Cluster;
+let site: Deployment;
+/** How long an undo takes without a fault. */
+let undoMs = 10_000;
+
+beforeAll(async () => {
+  cluster = await startClusterWithServer(lab);
+  await witness.listen(lab);
+  site = await Deployment.start(cluster, "notes", notes({ hasFiles: true, witness: witness.address }));
+  await turnOnBackups(cluster);
+}, TIMEOUT_MS);
+afterAll(async () => {
+  witness.close();
+  await cluster.down();
+});
+
+async function kill(victim: string): Promise<void> {
+  const { coordinator } = cluster;
+  if (victim === "the coordinator") {
+    await coordinator.kill();
+    await coordinator.start();
+  } else await lab.on(victim.slice(-2), "systemctl kill --signal=KILL davit-agent");
+}
+
+/** Runs a round in which `disturb` runs beside the undo. If the command then fails, a repeat must finish the job. */
+async function expectUndoDespite(disturb: (isRunning: () => boolean) => Promise<void>): Promise<void> {
+  const undo = async (): Promise<void> => {
+    let isRunning = true;
+    const first = site.type(UNDO).finally(() => (isRunning = false));
+    await disturb(() => isRunning);
+    const { exitCode } = await first;
+    await cluster.coordinator.untilConnected();
+    if (exitCode !== 0) await site.succeed(UNDO);
+  };
+  await site.expectUndo(undefined, () => witness.expectNoMixture(1, undo));
+}
+
+test(
+  "without a fault, no task runs on a mixture",
+  () =>
+    expectUndoDespite(async (isRunning) => {
+      undoMs = await waitUntil("the undo ends", TIMEOUT_MS, () => !isRunning());
+    }),
+  TIMEOUT_MS,
+);
+
+test.each(STAGES.flatMap((stage) => VICTIMS.map((victim) => [victim, stage])))(
+  "if %s is killed in the stage '%s', the undo ends, and no task runs on a mixture",
+  async (victim, stage) => {
+    const state = { isKilled: false };
+    for (let attempt = 0; attempt < MAX_ATTEMPTS && !state.isKilled; attempt++)
+      await expectUndoDespite(async (isRunning) => {
+        while (isRunning() && (await site.undoState()).stage !== stage) await Bun.sleep(POLL_MS);
+        state.isKilled = isRunning();
+        if (state.isKilled) await kill(victim);
+      });
+    expect(state.isKilled, `the stage ${stage} was seen`).toBe(true);
+  },
+  TIMEOUT_MS,
+);
+
+test.each(VICTIMS)(
+  "if %s is killed at a random time, the undo ends, and no task runs on a mixture",
+  (victim) =>
+    expectUndoDespite(async () => {
+      const delayMs = Math.round(Math.random() * undoMs);
+      await Bun.sleep(delayMs);
+      console.log(`killing ${victim} after ${delayMs} ms, in the stage ${(await site.undoState()).stage}`);
+      await kill(victim);
+    }),
+  TIMEOUT_MS,
+);
