@@ -13,4 +13,5 @@ export const SECTIONS_BY_EVENT = {
   allHostsAreGone: ["All hosts are gone"],
   badVersion: ["A bad version is out"],
   damagedData: ["If it has damaged the data"],
+  newPostgres: ["PostgreSQL needs a new major version"],
 } as const;
