@@ -33,6 +33,7 @@ import { measureWaking } from "./services/waking.ts";
 import { measureWorker } from "./services/worker.ts";
 import { measureBackups } from "./volumes/backups.ts";
 import { measureClusterBackups } from "./volumes/cluster-backups.ts";
+import { measureUndo } from "./volumes/undo.ts";
 import { measureVolumes } from "./volumes/volumes.ts";
 
 const NODES = 3;
@@ -74,6 +75,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   volumes: inCluster(measureVolumes, 2),
   backups: inCluster(measureBackups, 2),
   "cluster-backups": measureClusterBackups,
+  undo: measureUndo,
   restore: inCluster(measureRestore, 10),
 };
 

@@ -67,6 +67,12 @@ for 3 s. For service addresses and the published port, client and server share o
       "One host with Docker, and an SFTP server. The data is random, and each service has five volumes. A rebuild ends when\nall services are healthy; by hand, none is started. Both install restic. The first backups are measured once.",
   },
   {
+    title: "Undoing an update",
+    benchmarks: ["undo"],
+    method:
+      "A site with SQLite gets 20 writes a second. Its volume also has 200 MB in 2,000 files, of which 10 MB have changed\nsince the last backup to an SFTP server.",
+  },
+  {
     title: "Idle",
     benchmarks: ["memory", "idle", "idle-ten"],
     method:
