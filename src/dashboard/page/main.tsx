@@ -18,7 +18,6 @@ import {
 import { IS_SERVED_BY_INGRESS, logIn, logOut } from "./data/socket.ts";
 import { Store, useStore } from "./data/store.ts";
 import { Overview } from "./pages/overview.tsx";
-import { Tasks } from "./pages/tasks.tsx";
 
 type Page = {
   readonly path: string;
@@ -34,7 +33,7 @@ const lazyPage = (load: () => Promise<Page["View"]>): Page["View"] => lazy("the 
 const MENU: Readonly<Record<string, readonly Page[]>> = {
   Look: [
     { path: "", title: "Overview", View: Overview },
-    { path: "tasks", title: "Tasks", View: Tasks },
+    { path: "tasks", title: "Tasks", View: lazyPage(async () => (await import("./pages/tasks.tsx")).Tasks) },
     { path: "logs", title: "Logs", View: lazyPage(async () => (await import("./pages/logs-page.tsx")).LogsPage) },
     { path: "events", title: "Events", View: lazyPage(async () => (await import("./pages/lists.tsx")).Events) },
   ],
