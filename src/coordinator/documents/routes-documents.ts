@@ -5,6 +5,7 @@
 import { asId, type NodeId, type ServiceId, type TaskId } from "#core/base/ids.ts";
 import { describeSize, jsonBytes } from "#core/base/sizes.ts";
 import { DASHBOARD_SERVICE_ID, dashboardOf } from "#core/facts/access/dashboard.ts";
+import { dataRollbacksOf, isInterrupting } from "#core/facts/cluster/data-rollbacks.ts";
 import { isStoredAsLost } from "#core/facts/nodes/nodes.ts";
 import { isEdgeNode, siteOf } from "#core/facts/nodes/sites.ts";
 import type { IngressRoutes, Routes, RoutesSection } from "#core/model/network/routes.ts";
@@ -49,6 +50,7 @@ export class RoutesBuilder {
   readonly #oversizedIngressErrors = new Map<string, string>();
   #missingServiceKeys: readonly string[] = [];
   #stacksWithLeaving: ReadonlySet<string | undefined> = new Set();
+  #interruptedStacks: ReadonlySet<string | undefined>;
   #dashboardHost: string | undefined;
   #confinementKey: string;
   #isDashboardDirty = true;
@@ -65,6 +67,7 @@ export class RoutesBuilder {
     this.#hasher = hasher;
     this.#decrypt = decrypt;
     this.#confinementKey = confinementKeyOf(state);
+    this.#interruptedStacks = interruptedStacksOf(state);
     for (const id of state.certificate.keys()) this.#dirtyCertificates.add(id);
     for (const task of state.task.values()) this.#addTask(task);
     for (const id of state.service.keys()) this.#dirtyServices.add(id);
@@ -81,6 +84,7 @@ export class RoutesBuilder {
           this.#isDashboardDirty = true;
           this.#isMeshDirty = true;
           this.#trackConfinement(state);
+          this.#trackDataRollbacks(state);
           break;
         case "userToken":
           this.#trackConfinement(state);
@@ -171,6 +175,15 @@ export class RoutesBuilder {
     if (key !== this.#confinementKey)
       for (const id of [...state.service.keys(), ...this.#tasksByService.keys()]) this.#dirtyServices.add(id);
     this.#confinementKey = key;
+  }
+
+  /** Requests wait while a rollback of data keeps a stack stopped. */
+  #trackDataRollbacks(state: State): void {
+    const stacks = interruptedStacksOf(state);
+    const affected = stacks.symmetricDifference(this.#interruptedStacks);
+    if (affected.size > 0)
+      for (const { id, stack } of state.service.values()) if (affected.has(stack)) this.#dirtyServices.add(id);
+    this.#interruptedStacks = stacks;
   }
 
   #selectForSite(state: State, site: string): Routes["sections"] {
@@ -319,4 +332,8 @@ export class RoutesBuilder {
 function confinementKeyOf({ cluster, userToken }: State): string {
   const patterns = [...userToken.values()].flatMap(({ confined, stack, role }) => (confined ? [stack, role] : []));
   return JSON.stringify([patterns, [...cluster.values()].map(({ stackGrants }) => stackGrants)]);
+}
+
+function interruptedStacksOf(state: State): ReadonlySet<string | undefined> {
+  return new Set(dataRollbacksOf(state).flatMap((one) => (isInterrupting(one) ? one.stack : [])));
 }
