@@ -41,7 +41,7 @@ import {
   planRemovedService,
 } from "./tasks/prune.ts";
 import { planRouteChecks } from "./tasks/route-checks.ts";
-import { planSlot } from "./tasks/slots.ts";
+import { planSlot, SERVICE_STOPPED_REASON } from "./tasks/slots.ts";
 import type { Step } from "./tasks/step.ts";
 import { ClusterView, type UpToDateUntil } from "./view/cluster-view.ts";
 import { type EvaluatedTask, type ServiceSnapshot, type Slot, slotOf } from "./view/service-snapshot.ts";
@@ -293,7 +293,7 @@ function historyLimitWhileIdle({ service: { idleReplicas, mode, version }, versi
 }
 
 function surplusReason(view: ClusterView, service: Service, { record }: EvaluatedTask): string {
-  if (service.stopped === true) return "its service was stopped";
+  if (service.stopped === true) return SERVICE_STOPPED_REASON;
   if (isRunSkipped(service)) return service.isRollback ? "its service was rolled back" : "its volumes have moved";
   if (service.idleReplicas !== undefined) return "its service is idle: it had no connections";
   if (service.mode.kind === "replicated") return `scaled to ${service.mode.replicas}`;

@@ -32,6 +32,8 @@ import { mayBePrepared, startWhenUnblocked } from "./prepared.ts";
 /** The minimum delay before a failed task is replaced. */
 const REFILL_DELAY_MS = 1_000;
 
+export const SERVICE_STOPPED_REASON = "its service was stopped";
+
 /** Plans the next steps of one slot. */
 export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot, budget: MoveBudget): void {
   const unstoppedTasks = slot.active.filter(
@@ -183,7 +185,10 @@ function refill(
   const { view } = builder;
   const lastEndedTask = ended.at(-1);
   const predecessor = lostTask ?? lastEndedTask;
-  const version = versionToRefill(view, snapshot, predecessor);
+  const lastTask = lostTask ?? terminating.at(-1) ?? lastEndedTask;
+  const version = startsWithUpdate(snapshot, lastTask)
+    ? snapshot.service.version
+    : versionToRefill(view, snapshot, predecessor);
   if (version === undefined) return;
   const failures = recentFailures(ended, version);
   if (lostTask === undefined && lastEndedTask !== undefined && failures.length > 0) {
@@ -204,6 +209,15 @@ function refill(
       view.dependencyWaitReason(snapshot, version) ??
       supersededWaitReason(snapshot, version),
   });
+}
+
+/**
+ * Whether a stopped service starts during an update. Its old version serves nobody, and its user may have changed the data
+ * for the new one.
+ */
+function startsWithUpdate({ rollout, taskSet }: ServiceSnapshot, lastTask: EvaluatedTask | undefined): boolean {
+  const isUpdating = rollout !== undefined && taskSet === undefined && !isPausedByFailure(rollout);
+  return isUpdating && lastTask?.record.desiredReason.startsWith(SERVICE_STOPPED_REASON) === true;
 }
 
 /** A migration never falls back to an old version, which would change the data again. Its slot may stay empty. */
