@@ -11,7 +11,7 @@ import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { validateTarStream } from "#core/volumes/tar-validation.ts";
 import { combineLatest } from "./combine-streams.ts";
-import { commandParameters, openExec } from "./exec.ts";
+import { type ExecStream, commandParameters, openExec } from "./exec.ts";
 import { createFailoverTransport } from "./failover.ts";
 import { withRateLimitWait } from "./rate-limit.ts";
 import { NoAnswerError, errorFromProblem } from "./response-errors.ts";
@@ -180,13 +180,14 @@ function containerMethods(transport: Transport) {
   return {
     exec: (ref, query) =>
       openExec(transport, pathOf("/v1/tasks/{ref}/exec", { ref, ...commandParameters(query) }), "exec"),
-    runOneOff: (ref, query, errorPrefix, { backup } = {}) => {
-      const path = pathOf("/v1/services/{ref}/run", { ref, ...commandParameters(query) });
-      return sendAfterBackup(
-        (headers) => openExec(transport, path, errorPrefix, { headers }),
-        backupReaderOf(transport),
-        backup,
-      );
+    runOneOff: (ref, query, errorPrefix, { backup, sendTemplate } = {}) => {
+      let sentCount = 0;
+      const send = async (headers: Readonly<Record<string, string>>): Promise<ExecStream> => {
+        const renewed = sentCount++ > 0 && sendTemplate !== undefined ? { template: await sendTemplate() } : {};
+        const path = pathOf("/v1/services/{ref}/run", { ref, ...commandParameters({ ...query, ...renewed }) });
+        return await openExec(transport, path, errorPrefix, { headers });
+      };
+      return sendAfterBackup(send, backupReaderOf(transport), backup);
     },
     copyFiles: (ref, query, errorPrefix) =>
       openExec(transport, pathOf("/v1/tasks/{ref}/files", { ref, ...query }), errorPrefix),

@@ -93,8 +93,16 @@ export interface DavitClient extends CallRoute {
     signal?: AbortSignal,
   ): AsyncIterable<ServerEvent>;
   exec(ref: string, query: ExecQuery): Promise<ExecStream>;
-  /** Runs a one-off container of a service. The messages of the stream's errors start with `errorPrefix`. */
-  runOneOff(ref: string, query: OneOffQuery, errorPrefix: string, options?: BackupOption): Promise<ExecStream>;
+  /**
+   * Runs a one-off container of a service. The messages of the stream's errors start with `errorPrefix`. A request uses
+   * its template up, so one that is repeated after a backup gets another from `sendTemplate`.
+   */
+  runOneOff(
+    ref: string,
+    query: OneOffQuery,
+    errorPrefix: string,
+    options?: BackupOption & { readonly sendTemplate?: (() => Promise<string>) | undefined },
+  ): Promise<ExecStream>;
   /** Streams a tar archive from a path in a task's container, or into a directory there. */
   copyFiles(
     ref: string,

@@ -121,16 +121,14 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
     if (!(await confirmFolderStack(this, flags, "run a container in", [name]))) return;
     const found = await findRunSource(this, flags, name);
     if (found === undefined) return;
-    const { name: service, ...source } = found;
+    const { name: service, sendTemplate, ...source } = found;
     const client = await this.client();
     const withConsent = createDatabaseConsent(this, flags.yes, "the container");
     const stream = await withConsent((consent) =>
-      client.runOneOff(
-        service,
-        { ...query, ...source, ...consent },
-        `cannot run a container of ${service}`,
-        backupOption(this, flags),
-      ),
+      client.runOneOff(service, { ...query, ...source, ...consent }, `cannot run a container of ${service}`, {
+        ...backupOption(this, flags),
+        sendTemplate,
+      }),
     );
     // Switch the terminal to raw mode only after the start, so that Ctrl-C still works while the image is pulled.
     stream.onOutput((streamName, bytes) => this.terminal.write(streamName, bytes));

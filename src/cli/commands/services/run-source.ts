@@ -39,7 +39,7 @@ export type RunSourceFlags = ProjectFlags &
  * `name` is the full name of the service. `template` is the ID under which the coordinator holds the definition from
  * the Compose file. `template` is absent if the deployed definition is used.
  */
-type RunSource = { readonly name: string; readonly template?: string };
+type RunSource = { readonly name: string; readonly template?: string; readonly sendTemplate?: () => Promise<string> };
 
 /** Returns undefined if the user declines. */
 export async function findRunSource(
@@ -83,16 +83,19 @@ async function uploadComposeService(
   // A one-off container is never updated, and an older coordinator would refuse the field.
   const body = { ...withoutAutomatic(stack), secrets: await readSecrets(context, selected.secrets) };
   const client = await context.client();
-  const { id } = await client("POST /v1/stacks/{name}/run-templates", { name: stack.name, body }).catch(
-    (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, compose.merged)),
-  );
+  const sendTemplate = (): Promise<string> =>
+    client("POST /v1/stacks/{name}/run-templates", { name: stack.name, body }).then(
+      ({ id }) => id,
+      (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, compose.merged)),
+    );
+  const template = await sendTemplate();
   const image = stack.services[0]?.template.container.image ?? "";
   if (deployedImage !== undefined && selected.builds.length === 0 && !isSameName(deployedImage, image))
     printInfo(
       context,
       `runs ${nameAndTag(image)} from the Compose file; ${name} is deployed with ${nameAndTag(deployedImage)}`,
     );
-  return { name, template: id };
+  return { name, template, sendTemplate };
 }
 
 function nameAndTag(image: string): string {
