@@ -56,6 +56,9 @@ test("the printed command line brings back the newer version with the newer data
   const current = await site.read();
   expect(current.version).toBe(2);
   expect(missingFrom(current, old.rows)).toEqual([]);
+  // The backup before that deployment has the newer data, so it is not the one to return to.
+  await witness.expectNoMixture(1, () => site.succeed(UNDO));
+  expect((await site.read()).rows).toContain(0);
 });
 
 test("a dry run changes nothing, and a script needs --yes", async () => {
@@ -75,7 +78,7 @@ test("--no-backup makes no backup, and the undo is then refused instead of using
   const site = await start("skipped");
   await site.expectUndo();
   expect(await site.update("davit deploy --no-backup")).not.toContain("backing up");
-  await expectRefusal(site, /no backup/);
+  await expectRefusal(site, /not backed up before its update/);
 });
 
 test("a script waits about 10 s for a silent repository, and deploys with a warning", async () => {
@@ -91,7 +94,7 @@ test("a script waits about 10 s for a silent repository, and deploys with a warn
   expect(tookMs).toBeLessThan(SILENCE_MS.most);
   await waitUntil("version 2 answers", 60_000, async () => (await site.read()).version === 2);
   await lab.heal();
-  await expectRefusal(site, /no backup/);
+  await expectRefusal(site, /not backed up before its update/);
 });
 
 test("an undo is refused while a node with data is away, and works when it is back", async () => {

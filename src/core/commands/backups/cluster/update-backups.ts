@@ -12,6 +12,8 @@ import {
 } from "../../../facts/cluster/deployments.ts";
 import { backupToReturnTo, keptUpdateBackups, updateBackupsOf } from "../../../facts/cluster/update-backups.ts";
 import { currentHistoryOf, historyChanges } from "../../../facts/stacks/deployment-history.ts";
+import { pinOf } from "../../../facts/volumes/copies.ts";
+import { volumeExists } from "../../../facts/volumes/removed-volumes.ts";
 import type { StackEntry } from "../../../model/cluster/cluster-backup.ts";
 import type { UpdateBackup } from "../../../model/deployment.ts";
 import { stateAfter } from "../../../model/draft-state.ts";
@@ -62,16 +64,20 @@ export function withUpdateBackup<Result>(
     (one): one is StackEntry => one !== undefined && hasSameVersions(before, stack, one),
   );
   const entry = candidates.find((one) => !hasLiveVolume(one)) ?? candidates[0];
-  const [last, first] = [updateBackupsOf(history).at(-1), backupToReturnTo(history)];
+  const last = updateBackupsOf(history).at(-1);
+  const isSameCode = code.some((one) => last?.code.includes(one));
   const { outcome: result } = history.find(({ number }) => number === newest?.number) ?? {};
   // A container of `davit run` makes no deployment, so the newest one may only be unfinished.
   const isUnproven = result === "failed" || result === "replaced";
-  const goesOn = first !== undefined && (isUnproven || code.some((one) => last?.code.includes(one)));
+  const goesOn =
+    last?.isUndone === true
+      ? isSameCode && mayHaveNewerDataAgain(before, stack)
+      : backupToReturnTo(history) !== undefined && (isUnproven || isSameCode);
   const id = newId();
   const backup: UpdateBackup = {
     id,
     atMs: nowMs,
-    firstId: goesOn ? first.id : id,
+    firstId: goesOn && last !== undefined ? last.firstId : id,
     code: [...new Set([...(goesOn ? (last?.code ?? []) : []), ...code])].slice(-MAX_CODE_IDS),
     repository,
     ...(entry && { entry: withoutHolds(entry) }),
@@ -89,6 +95,19 @@ export function withUpdateBackup<Result>(
     changes: [...outcome.changes, ...historyChanges(deploymentsOf(after, stack), withoutExpired(next, nowMs))],
     events: [...outcome.events, event],
   };
+}
+
+/**
+ * Whether a user may have put back the data that a rollback has set aside. The earlier version has not written that data,
+ * so its backup is none to return to. davit does not see what happens to a host's folder while the stack is stopped.
+ */
+function mayHaveNewerDataAgain(state: State, stack: string): boolean {
+  const isStopped = servicesOfStack(state, stack).some(({ stopped }) => stopped === true);
+  return (dataRollbackOf(state, stack)?.items ?? []).some(({ id, volumeId, keptAs = "" }) =>
+    volumeId === undefined
+      ? isStopped
+      : !volumeExists(state, keptAs) && pinOf(state, volumeId).lineage?.generation !== id,
+  );
 }
 
 /** Enough for many attempts at one update of a large stack. */
