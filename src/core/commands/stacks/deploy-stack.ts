@@ -43,6 +43,7 @@ import {
   missingStandbyWarnings,
   patternTokenWarnings,
 } from "../warnings/deploy-warnings.ts";
+import { checkCancelsDataRollback } from "./data-rollback/guard.ts";
 import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
 import { deployService, servicesWithChangedTemplate, specsOutsideStack } from "./deploy-services.ts";
 import {
@@ -108,6 +109,7 @@ function deployScope(
     for (const service of complete.services) deployService(deploy, service, allServices);
     finishDeployment(deploy, spec, isWhole);
     const outcome = deploy.changeSet.finish(undefined);
+    checkCancelsDataRollback(state, spec.name, outcome.changes);
     const warnings = [
       ...(isWhole ? unlistedVolumeWarnings(state, spec) : missingDependencyWarnings(spec.services, allServices)),
       ...folderWarnings,

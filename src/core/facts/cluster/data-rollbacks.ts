@@ -35,8 +35,11 @@ export function checkNoDataRollback(state: State, { id }: Volume, nodeId: NodeId
       (one.stage === "preparing" || forbidsTasks(one)) &&
       one.items.some((item) => item.volumeId === id && item.nodeId === nodeId),
   );
-  if (rollback !== undefined)
-    throw new DavitError("conflict", `${prefix}: ${rollback.stack} is being rolled back with its data`, {
-      hint: `wait for that: davit stack rollback ${rollback.stack} --data`,
-    });
+  if (rollback !== undefined) throw rollingBackError(rollback.stack, prefix);
+}
+
+export function rollingBackError(stack: string, prefix: string): DavitError {
+  return new DavitError("conflict", `${prefix}: ${stack} is being rolled back with its data`, {
+    hint: `wait for that: davit stack rollback ${stack} --data`,
+  });
 }
