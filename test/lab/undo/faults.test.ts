@@ -39,7 +39,7 @@ async function kill(victim: string): Promise<void> {
   if (victim === "the coordinator") {
     await coordinator.kill();
     await coordinator.start();
-  } else await lab.on(victim.slice(-2), "systemctl kill --signal=KILL davit-agent");
+  } else await lab.on(victim.slice(-2), "systemctl kill --kill-who=main --signal=KILL davit-agent");
 }
 
 /** Runs a round in which `disturb` runs beside the undo. If the command then fails, a repeat must finish the job. */
