@@ -10,9 +10,16 @@ import { dataByStack, imagesToSave, planStack, type StackPlan } from "#core/comm
 import { finishRun, prepareIndex, recordStack } from "#core/commands/backups/cluster/run-results.ts";
 import type { BackupAttempt } from "#core/commands/backups/cluster/update-backups.ts";
 import type { Update } from "#core/commands/base/command.ts";
+import { beginStop, failRollback, nextStage } from "#core/commands/stacks/data-rollback/stages.ts";
+import { keptNameOf, recordItem, recordSwaps, swapActionOf } from "#core/commands/stacks/data-rollback/swap.ts";
+import { replacedDataName } from "#core/commands/volumes/replaced-data.ts";
+import { beginCutover, completeTransfer, nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
+import { dataRollbacksOf, isUnfinished } from "#core/facts/cluster/data-rollbacks.ts";
 import type { ClusterBackup, RepositorySettings, SavedData, StackEntry } from "#core/model/cluster/cluster-backup.ts";
 import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
-import { applyChanges } from "#core/model/world.ts";
+import { applyChanges, type State, type World } from "#core/model/world.ts";
+import { mapCurrent } from "#core/volumes/copy-list.ts";
+import { commandContext } from "./command-context.ts";
 import { FakeSnapshotFiles } from "./snapshot-files.ts";
 import type { WorldModel } from "./world-model.ts";
 
@@ -24,6 +31,8 @@ export class FakeClusterBackups implements ClusterBackupBackend {
   /** What goes wrong when a stack is saved, by its name. */
   readonly failures = new Map<string, string>();
   readonly warnings = new Map<string, string>();
+  /** The volumes and folders that are read without a pause, by their source. */
+  readonly live = new Set<string>();
   /** While this is set, each access to the repository fails with it. */
   error: string | undefined;
   readonly opened: RepositorySettings[] = [];
@@ -54,7 +63,9 @@ export class FakeClusterBackups implements ClusterBackupBackend {
     this.#attempts.set(newCode.stack, { versions: [], doneBytes: 0, totalBytes: DEFAULT_BYTES });
   };
 
-  readonly waitForUpdateBackup = async (stack: string): Promise<void> => {
+  readonly waitForUpdateBackup = async (stack: string): Promise<void> => this.workOnUpdate(stack);
+
+  workOnUpdate(stack: string): void {
     const { state } = this.#model;
     const [attempt, backup] = [this.#attempts.get(stack), clusterBackupOf(state)];
     if (attempt === undefined || attempt.ageMs !== undefined || backup === undefined) return;
@@ -63,6 +74,33 @@ export class FakeClusterBackups implements ClusterBackupBackend {
     const trouble = this.error ?? (plan.kind === "proceed" ? undefined : plan.reason);
     const entry = plan.kind === "proceed" && trouble === undefined ? this.#save(backup, plan) : undefined;
     this.#attempts.set(stack, { ...attempt, ageMs: 0, trouble, entry });
+  }
+
+  /** Takes each rollback of data one step further, and completes the transfers that have nothing to wait for. */
+  readonly workOnRollbacks = (): void => {
+    const { state, nowMs } = this.#model;
+    const worldOf = (next: State): World => ({ ...this.#model.world(), state: next });
+    for (const rollback of dataRollbacksOf(state).filter(isUnfinished)) {
+      if (rollback.stage === "preparing" && this.error !== undefined)
+        this.#apply(failRollback(rollback, this.error, nowMs));
+      else if (rollback.stage === "preparing")
+        this.#apply(beginStop(rollback, worldOf, commandContext(nowMs, `at ${nowMs}`)));
+      else if (rollback.stage === "swapping") {
+        for (const item of rollback.items)
+          if (swapActionOf(worldOf(state), item) === "swap")
+            this.#apply(recordItem(rollback, item, { state: "swapped", keptAs: keptNameOf(item) }));
+        this.#apply(recordSwaps(rollback, worldOf, nowMs));
+      }
+      this.#apply(nextStage(rollback, nowMs));
+    }
+    for (const transfer of [...state.volumeTransfer.values()]) {
+      const { id, volumeIds } = transfer;
+      const action = nextTransferAction(worldOf(state), transfer).kind;
+      const volumes = volumeIds.flatMap((volumeId) => state.volume.get(volumeId) ?? []);
+      if (action === "copy") this.#apply(beginCutover(id, worldOf, nowMs));
+      if (action === "activate")
+        this.#apply(completeTransfer(id, new Map(volumes.map((one) => [one.id, replacedDataName(one, id)]))));
+    }
   };
 
   readonly endUpdateBackup = (stack: string): void => void this.#attempts.delete(stack);
@@ -84,6 +122,16 @@ export class FakeClusterBackups implements ClusterBackupBackend {
 
   readonly readFiles: ClusterBackupBackend["readFiles"] = (_settings, label, request) =>
     this.files.read(label, request);
+
+  /** Records that the nodes have created the volumes of their tasks. */
+  createVolumes(): void {
+    const { volumePin } = this.#model.state;
+    for (const pin of volumePin.values())
+      volumePin.set(
+        pin.id,
+        mapCurrent(pin, () => ({ presence: "present" })),
+      );
+  }
 
   /** Carries out the requested run, if there is one. */
   readonly work = (): void => {
@@ -130,6 +178,7 @@ export class FakeClusterBackups implements ClusterBackupBackend {
         bytes,
         diskBytes: bytes,
         snapshot: this.#store(labelOf({ kind, name, node }), bytes),
+        ...(this.live.has(source) && { consistency: "live" }),
         ...(held && { held }),
       };
     });

@@ -25,10 +25,8 @@ export function createClusterBackups(
   const { queue, worldOf } = context;
   const { client } = input;
   const updates = new UpdateBackupController(context, input);
-  const backups = new ClusterBackupController(context, {
-    ...input,
-    unrecordedSnapshots: () => updates.unrecordedSnapshots,
-  });
+  const unrecordedSnapshots = (): readonly string[] | undefined => updates.unrecordedSnapshots;
+  const backups = new ClusterBackupController(context, { ...input, unrecordedSnapshots });
   const rebuild = new RebuildController(context, input);
   const targetOf = (settings: RepositorySettings, label: string): BackupTarget => {
     const index = chooseIndexNode(worldOf(queue.state), settings.repository);

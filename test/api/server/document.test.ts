@@ -5,6 +5,7 @@ import addFormats from "ajv-formats";
 import { Ajv2020, type ValidateFunction } from "ajv/dist/2020.js";
 import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
+import { composeStack, on } from "#test/fakes/backed-up-cluster.ts";
 import { startReceiver } from "#test/fakes/http-receiver.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";
@@ -137,6 +138,7 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["POST", "/v1/cluster-backup/runs", {}],
     [ADVANCE_TIME, "500"],
     ["GET", "/v1/cluster-backup"],
+    ...undoCalls(),
     ["DELETE", "/v1/cluster-backup"],
     ["POST", "/v1/rebuild", { repository: "/mnt/all", login: {}, successors: { old: "n1" }, areOldHostsOff: true }],
     ["GET", "/v1/rebuild"],
@@ -277,6 +279,18 @@ function valuesOf(type: string, text: string): readonly unknown[] {
     .map((message): unknown => JSON.parse(/^data: (.*)$/m.exec(message)?.[1] ?? ""));
 }
 
+function undoCalls(): readonly Call[] {
+  const blog = (image: string) => composeStack("blog", { db: { ...on("n1", "db:/db"), image } });
+  return [
+    ["PUT", "/v1/stacks/blog", blog("db:v1")],
+    [ADVANCE_TIME, "30000"],
+    ["PUT", "/v1/stacks/blog", blog("db:v2.0")],
+    ["GET", "/v1/stacks/blog/update-backup"],
+    ["POST", "/v1/stacks/blog/data-rollback", {}],
+    ["GET", "/v1/stacks/blog/data-rollback"],
+  ];
+}
+
 function send({ socketPath }: Serving, [method, path, body]: Call): Promise<Response> {
   return fetch(`http://localhost${path}`, {
     method,
@@ -334,6 +348,7 @@ describe("the published OpenAPI document", () => {
       if (method === ADVANCE_TIME) {
         backend.clusterRepository.work();
         backend.run(Number(path));
+        if (seen.has("changeClusterBackup")) backend.clusterRepository.createVolumes();
         continue;
       }
       const response = await send(serving, call);
@@ -345,7 +360,7 @@ describe("the published OpenAPI document", () => {
     const all = checker.operationIds;
     // OpenAPI cannot describe WebSockets. A watch never ends, so watch.test.ts checks its events.
     const unseen = all.filter((id) => !seen.has(id)).sort();
-    expect(unseen).toEqual(["connectToTask", "copyTaskFiles", "execInTask", "runOneOff", "watch"]);
+    expect(unseen).toEqual(["connectToTask", "copyTaskFiles", "execInTask", "readSnapshotFiles", "runOneOff", "watch"]);
   });
 
   test("the 401 response of every protected operation conforms to the published OpenAPI document", async () => {

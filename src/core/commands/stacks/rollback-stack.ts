@@ -175,7 +175,7 @@ function restartWithData(deploy: DeployContext, before: Service): void {
     if (before.leaving !== undefined) changeSet.replace("service", before, service);
     return;
   }
-  const changeReason = "restarted with its earlier data";
+  const changeReason = "restarted with the data of a backup";
   changeSet.replace("service", before, {
     ...withoutLastChangeFields(service),
     forceUpdateCount: service.forceUpdateCount + 1,

@@ -36,16 +36,12 @@ import * as folderSwapOperations from "./swap-folder.ts";
 const SFTP_SERVER_FOLDERS = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh", "/usr/libexec"];
 
 type Operation<Input, Result> = (context: OperationContext, request: ResticRequest<Input>) => Promise<Result>;
+type Operations = { readonly [Name in keyof BackupOperations]: VolumeOperation<Name> };
 
 const noResult = (): null => null;
 
 /** Creates the backup operations. Tests can replace `run`, which executes programs, and the look at the disk. */
-export function createBackupOperations(
-  run = runCaptured,
-  isAtReserve = isDiskAtReserve,
-): {
-  readonly [Name in keyof BackupOperations]: VolumeOperation<Name>;
-} {
+export function createBackupOperations(run = runCaptured, isAtReserve = isDiskAtReserve): Operations {
   const resticOperation =
     <Input, Result>(
       action: (restic: Restic<OperationContext & BackupOperationDeps>, input: Input) => Promise<Result>,
