@@ -7,6 +7,7 @@ import { type NewCode, newCodeIn } from "#core/commands/backups/cluster/new-code
 import { type BackupAttempt, isAnswered, withUpdateBackup } from "#core/commands/backups/cluster/update-backups.ts";
 import { type Command, unchanged } from "#core/commands/base/command.ts";
 import { notBackedUpWarning } from "#core/facts/cluster/update-backups.ts";
+import type { StackEntry } from "#core/model/cluster/cluster-backup.ts";
 import type { MutationResult } from "../backend/backend.ts";
 import type { Actor } from "./context.ts";
 import type { ApiDependencies } from "./dependencies.ts";
@@ -71,12 +72,21 @@ function pendingError(stack: string): DavitError {
 /** The reasons name the repository and the nodes, which a confined token may not know. */
 export function troubleFor(actor: Actor, trouble: string | undefined): string | undefined {
   return trouble !== undefined && isConfined(actor)
-    ? "the backup has failed or is slow. An admin can see why"
+    ? "the backup has failed or is slow, for a reason that only an admin may read"
     : trouble;
 }
 
+export function backupWarningsFor(
+  actor: Actor,
+  { warnings = [] }: Pick<StackEntry, "warnings"> = {},
+): readonly string[] {
+  return warnings.length > 0 && isConfined(actor)
+    ? ["the backup has a warning, which only an admin may read"]
+    : warnings;
+}
+
 function warningsOf(actor: Actor, { stack }: NewCode, attempt: BackupAttempt | undefined): readonly string[] {
-  if (attempt?.entry !== undefined) return attempt.entry.warnings ?? [];
+  if (attempt?.entry !== undefined) return backupWarningsFor(actor, attempt.entry);
   return [notBackedUpWarning(stack, troubleFor(actor, attempt?.trouble) ?? "the request cannot wait any longer")];
 }
 

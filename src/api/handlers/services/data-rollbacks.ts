@@ -11,7 +11,7 @@ import type { DataRollback } from "#core/model/cluster/data-rollback.ts";
 import type { State, World } from "#core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
-import { troubleFor } from "../../server/update-backups.ts";
+import { backupWarningsFor, troubleFor } from "../../server/update-backups.ts";
 import { toIsoTime } from "../../views/base/view-helpers.ts";
 
 const BACKUP_WAIT_MS = 1_000;
@@ -31,7 +31,7 @@ export function dataRollbackHandlers(deps: ApiDependencies): Handlers<typeof con
         doneBytes,
         totalBytes,
         ...optionalField("trouble", troubleFor(actor, trouble)),
-        warnings: entry?.warnings ?? [],
+        warnings: backupWarningsFor(actor, entry),
       };
     },
     "POST /v1/stacks/{name}/data-rollback": async ({ params: { name }, query, body, actor }) => {
