@@ -82,6 +82,8 @@ export type RestoreRequest = {
    * there is not enough space for the snapshot otherwise.
    */
   readonly deletableFingerprint?: string | undefined;
+  /** Set if the user's command has `--delete-previous`, so that a lack of space may advise it. */
+  readonly offersDeletion?: true;
 };
 
 /** `path` begins at the folder that was backed up, which itself is "/". `name` is its name in the archive. */

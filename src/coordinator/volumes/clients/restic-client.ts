@@ -126,7 +126,7 @@ export function createResticClient(client: RepositoryClient): ResticClient {
     restore: async (target, volume, snapshotRef, deletableFingerprint) => {
       const repository = await openRepository(client, target);
       const snapshot = await findSnapshot(repository, snapshotRef);
-      await repository.run("restoreSnapshot", { volume, snapshot, deletableFingerprint });
+      await repository.run("restoreSnapshot", { volume, snapshot, deletableFingerprint, offersDeletion: true });
       return snapshot;
     },
     verify: async (target, options) => {

@@ -119,7 +119,7 @@ async function restoreInto(restic: Restic, request: RestoreRequest, path: string
  */
 async function ensureDiskSpace(
   restic: Restic,
-  { volume, snapshot, deletableFingerprint }: RestoreRequest,
+  { volume, snapshot, deletableFingerprint, offersDeletion }: RestoreRequest,
   path: string,
   { purpose, supportsSparseFiles }: { readonly purpose: Purpose; readonly supportsSparseFiles: boolean },
 ): Promise<void> {
@@ -146,9 +146,10 @@ async function ensureDiskSpace(
     bytes - holeBytes <= availableBytes
       ? "The installed restic restores sparse files at their full size: install restic 0.15 or newer as /usr/local/bin/restic"
       : "Free some space there; davit volume prune deletes old data";
-  const alternative = fitsAfterDeletion
-    ? ". Or scale the volume's services to 0 and add --delete-previous, which permanently deletes the volume's current data on that node"
-    : "";
+  const alternative =
+    fitsAfterDeletion && offersDeletion
+      ? ". Or scale the volume's services to 0 and add --delete-previous, which permanently deletes the volume's current data on that node"
+      : "";
   throw new DavitError(
     "conflict",
     `the disk has room for ${Math.floor(availableBytes / MEBIBYTE)} MiB, and the data needs ${Math.ceil(bytes / MEBIBYTE)} MiB. ${remedy}${alternative}`,
