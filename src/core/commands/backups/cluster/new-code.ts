@@ -23,7 +23,10 @@ const CODE_ID_CHARS = 16;
 
 export type NodeImage = { readonly nodeId: NodeId; readonly request: PrepareImageRequest };
 
-/** `code` identifies the new images and migrations. `images` are those that the nodes are going to need. */
+/**
+ * `code` identifies the new images and migrations: one hash each, or TAG@DIGEST as two hashes. `images` are those that
+ * the nodes are going to need.
+ */
 export type NewCode = {
   readonly stack: string;
   readonly code: readonly string[];
@@ -39,6 +42,7 @@ export function newCodeIn(before: State, changes: readonly Change[], { hash }: C
     .filter(({ id, version, isRollback }) => !isRollback && before.service.get(id)?.version !== version)
     .filter(({ stack }) => stack !== undefined && servicesOfStack(before, stack).length > 0);
   if (changed.length === 0) return [];
+  const idOf = (text: string): string => hash(text).slice(0, CODE_ID_CHARS);
   const [after, data] = [stateAfter(before, changes), dataByStack(before, backup)];
   return [...Map.groupBy(changed, ({ stack = "" }) => stack)].flatMap(([stack, services]) => {
     const own = (data.get(stack) ?? []).filter(
@@ -57,20 +61,25 @@ export function newCodeIn(before: State, changes: readonly Change[], { hash }: C
         (old === undefined && mountsData) ||
         canReachOtherData(after, version.spec);
       const isMigration = servicesAwaiting(after, service).length > 0;
-      if (hasOtherImage(previous, version) && (touchesData || isMigration)) return canonicalJson(imageOf(version));
-      return isMigration && previous?.templateHash !== version.templateHash ? version.templateHash : [];
+      if (hasOtherImage(previous, version) && (touchesData || isMigration)) return imageOf(version).map(idOf).join("@");
+      return isMigration && previous?.templateHash !== version.templateHash ? idOf(version.templateHash) : [];
     });
     const images = services.flatMap((service) => imagesFor(after, service, currentVersion(after, service)));
-    return code.length === 0 ? [] : { stack, code: code.map((text) => hash(text).slice(0, CODE_ID_CHARS)), images };
+    return code.length === 0 ? [] : { stack, code, images };
   });
 }
 
 /** All functions have the same image, and their code is a folder. */
-function imageOf({ spec, imageDigest = "" }: ServiceVersion): readonly unknown[] {
+function imageOf({ spec, imageDigest }: ServiceVersion): readonly string[] {
   const { container } = spec.template;
   return isServerlessFunction(container)
-    ? container.mounts.filter(({ target }) => target === BUNDLE_FOLDER)
-    : [container.image, imageDigest];
+    ? [canonicalJson(container.mounts.filter(({ target }) => target === BUNDLE_FOLDER))]
+    : [container.image, ...(imageDigest === undefined ? [] : [imageDigest])];
+}
+
+/** `davit run` knows only the tag of an image, and the deployment after it knows the digest too. */
+export function isSameCode(a: string, b: string): boolean {
+  return a === b || a.startsWith(`${b}@`) || b.startsWith(`${a}@`);
 }
 
 /** A digest that was not known before is no change. */

@@ -19,7 +19,7 @@ import type { UpdateBackup } from "../../../model/deployment.ts";
 import { stateAfter } from "../../../model/draft-state.ts";
 import type { State } from "../../../model/world.ts";
 import { type CommandContext, type CommandOutcome, eventOf, outcomeOf, type Update } from "../../base/command.ts";
-import type { NewCode } from "./new-code.ts";
+import { isSameCode, type NewCode } from "./new-code.ts";
 
 /** A backup that the coordinator is making, or has made, for an update that is not committed yet. It is not stored. */
 export type BackupAttempt = {
@@ -65,20 +65,21 @@ export function withUpdateBackup<Result>(
   );
   const entry = candidates.find((one) => !hasLiveVolume(one)) ?? candidates[0];
   const last = updateBackupsOf(history).at(-1);
-  const isSameCode = code.some((one) => last?.code.includes(one));
+  const earlierCode = (last?.code ?? []).filter((known) => !code.some((one) => isSameCode(one, known)));
+  const isRepeated = earlierCode.length < (last?.code.length ?? 0);
   const { outcome: result } = history.find(({ number }) => number === newest?.number) ?? {};
   // A container of `davit run` makes no deployment, so the newest one may only be unfinished.
   const isUnproven = result === "failed" || result === "replaced";
   const goesOn =
     last?.isUndone === true
-      ? isSameCode && mayHaveNewerDataAgain(before, stack)
-      : backupToReturnTo(history) !== undefined && (isUnproven || isSameCode);
+      ? isRepeated && mayHaveNewerDataAgain(before, stack)
+      : backupToReturnTo(history) !== undefined && (isUnproven || isRepeated);
   const id = newId();
   const backup: UpdateBackup = {
     id,
     atMs: nowMs,
     firstId: goesOn && last !== undefined ? last.firstId : id,
-    code: [...new Set([...(goesOn ? (last?.code ?? []) : []), ...code])].slice(-MAX_CODE_IDS),
+    code: [...new Set([...(goesOn ? earlierCode : []), ...code])].slice(-MAX_CODE_IDS),
     repository,
     ...(entry && { entry: withoutHolds(entry) }),
   };
