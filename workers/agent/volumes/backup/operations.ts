@@ -31,7 +31,7 @@ import {
   markIncomplete,
   measureSnapshot,
 } from "./snapshots.ts";
-import * as folderSwapOperations from "./swap-folder.ts";
+import { clearIncomingFolder, swapFolder } from "./swap-folder.ts";
 
 const SFTP_SERVER_FOLDERS = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh", "/usr/libexec"];
 
@@ -83,7 +83,8 @@ export function createBackupOperations(run = runCaptured, isAtReserve = isDiskAt
     ),
     verifySnapshot: withBackupLock(resticOperation(verifySnapshot)),
     inspectData,
-    ...folderSwapOperations,
+    clearIncomingFolder,
+    swapFolder,
     listRepository: resticOperation(listRepository),
     storeStream: resticOperation((restic, { tags }) => storeStream(restic, tags, restic.host.input)),
     loadStream: resticOperation((restic, { snapshot }) => loadStream(restic, snapshot, restic.host.output)),
