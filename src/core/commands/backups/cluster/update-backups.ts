@@ -11,11 +11,12 @@ import {
   servicesOfStack,
 } from "../../../facts/cluster/deployments.ts";
 import { backupToReturnTo, keptUpdateBackups, updateBackupsOf } from "../../../facts/cluster/update-backups.ts";
+import { isInProgress } from "../../../facts/services/rollouts.ts";
 import { currentHistoryOf, historyChanges } from "../../../facts/stacks/deployment-history.ts";
 import { pinOf } from "../../../facts/volumes/copies.ts";
 import { volumeExists } from "../../../facts/volumes/removed-volumes.ts";
 import type { StackEntry } from "../../../model/cluster/cluster-backup.ts";
-import type { UpdateBackup } from "../../../model/deployment.ts";
+import type { DeployedService, UpdateBackup } from "../../../model/deployment.ts";
 import { stateAfter } from "../../../model/draft-state.ts";
 import type { State } from "../../../model/world.ts";
 import { type CommandContext, type CommandOutcome, eventOf, outcomeOf, type Update } from "../../base/command.ts";
@@ -35,6 +36,9 @@ export type BackupAttempt = {
 
 /** An older result is from a command that was interrupted, and lacks the writes since. */
 const FRESH_MS = 30_000;
+
+/** For so long after an automatic rollback, other code counts as a correction of the version that has failed. */
+const RETRY_WITHIN_MS = 86_400_000;
 
 /** Whether the stack still has the versions that the backup names. */
 export function hasSameVersions(state: State, stack: string, { versions }: Pick<StackEntry, "versions">): boolean {
@@ -67,13 +71,13 @@ export function withUpdateBackup<Result>(
   const last = updateBackupsOf(history).at(-1);
   const earlierCode = (last?.code ?? []).filter((known) => !code.some((one) => isSameCode(one, known)));
   const isRepeated = earlierCode.length < (last?.code.length ?? 0);
-  const { outcome: result } = history.find(({ number }) => number === newest?.number) ?? {};
-  // A container of `davit run` makes no deployment, so the newest one may only be unfinished.
-  const isUnproven = result === "failed" || result === "replaced";
+  const sinceLast = history.filter(
+    ({ number }) => number <= (newest?.number ?? 0) && number >= (last?.deployment.number ?? 0),
+  );
   const goesOn =
     last?.isUndone === true
       ? isRepeated && mayHaveNewerDataAgain(before, stack)
-      : backupToReturnTo(history) !== undefined && (isUnproven || isRepeated);
+      : backupToReturnTo(history) !== undefined && (isRepeated || isUnproven(before, sinceLast, nowMs));
   const id = newId();
   const backup: UpdateBackup = {
     id,
@@ -96,6 +100,22 @@ export function withUpdateBackup<Result>(
     changes: [...outcome.changes, ...historyChanges(deploymentsOf(after, stack), withoutExpired(next, nowMs))],
     events: [...outcome.events, event],
   };
+}
+
+/**
+ * Whether the stack has not worked since its last backup, which the first of these deployments has written. If it has,
+ * the writes since then count, and other code gets a backup of its own.
+ */
+function isUnproven(state: State, deployments: History, nowMs: number): boolean {
+  const { outcome, services = [] } = deployments.at(-1) ?? {};
+  const isBack = ({ id, isChanged, returnedTo }: DeployedService): boolean => {
+    const rollout = state.rollout.get(id);
+    const hasServed = rollout !== undefined && !isInProgress(rollout) && nowMs - rollout.startedAtMs >= RETRY_WITHIN_MS;
+    return isChanged !== true || (returnedTo !== undefined && hasServed);
+  };
+  // A container of `davit run` makes no deployment, so the newest one may only be unfinished.
+  if (outcome !== "failed" && outcome !== "replaced") return false;
+  return !services.every(isBack) && !deployments.slice(1).some((one) => one.outcome === "succeeded");
 }
 
 /**
