@@ -29,10 +29,11 @@ export function keptUpdateBackups(history: History, nowMs: number): ReadonlySet<
   const backups = updateBackupsOf(history);
   const [target, last] = [backupToReturnTo(history), backups.at(-1)];
   const isRecent = ({ atMs }: UpdateBackup): boolean => nowMs - atMs < KEPT_MS;
-  const isTargetNeeded = deploymentToUndo(history)?.outcome !== "succeeded" || (last !== undefined && isRecent(last));
+  const hasSucceeded = deploymentToUndo(history)?.outcome === "succeeded";
+  const isTargetNeeded = !hasSucceeded || (last !== undefined && isRecent(last));
   // The last one names the target, so the two stay together.
   const needed = target && last && isTargetNeeded ? [target, last] : [];
-  const others = backups.filter((one) => one.id !== target?.id && isRecent(one)).slice(-KEPT_COUNT);
+  const others = backups.filter((one) => (hasSucceeded || one.id !== target?.id) && isRecent(one)).slice(-KEPT_COUNT);
   return new Set([...needed, ...others].map(({ id }) => id));
 }
 
