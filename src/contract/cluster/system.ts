@@ -136,6 +136,8 @@ export const progressSchema = z
      * good deployment, and `rollbackCommand` returns to that.
      */
     deployment: optional(z.object({ mixture: z.array(text), rollbackCommand: optional(text) })),
+    /** Set while the service fails, if its stack has a backup from before the update: the way back, and its cost. */
+    dataRollback: optional(text),
     /** Set while a worker is monitored that has not waited for its image's ports: the time that it has skipped. */
     skippedWaitMs: optional(integer),
     /** How many connections were still in use when the update stopped the old tasks. Absent if there were none. */

@@ -2,6 +2,7 @@
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { deploymentsByStack, deploymentToReturnTo, servicesOfStack } from "../facts/cluster/deployments.ts";
+import { dataRollbackAdvice } from "../facts/cluster/update-backups.ts";
 import { awaitedResultOf } from "../facts/stacks/change-result.ts";
 import { describeMixture, openDeploymentOf } from "../facts/stacks/mixture.ts";
 import { rollbackGoalOf } from "../facts/stacks/rollback-goal.ts";
@@ -27,6 +28,7 @@ export function deploymentProblems(state: State, nowMs: number): readonly Cluste
     if (service === undefined) return [];
     const canRollBack = (deploymentToReturnTo(history)?.number ?? Infinity) < number;
     const needsConsent = canRollBack && (rollbackGoalOf(state, history, false)?.keptChanges.length ?? 0) > 0;
+    const undo = dataRollbackAdvice(state, stack);
     return createProblem(subjectOf("service", service), {
       kind: "deployment_failed",
       severity: "warning",
@@ -35,7 +37,7 @@ export function deploymentProblems(state: State, nowMs: number): readonly Cluste
         : "waits for a deployment that has failed",
       reason: mixture.join("; "),
       remedy: canRollBack
-        ? `Deploy a corrected file, or return to the last good deployment: davit stack rollback ${stack}${needsConsent ? " --yes" : ""}.`
+        ? `Deploy a corrected file, or return to the last good deployment: davit stack rollback ${stack}${needsConsent ? " --yes" : ""}.${undo === undefined ? "" : ` That leaves the data as it is. ${undo}.`}`
         : "Deploy the whole Compose file, with the services that the stack should have.",
     });
   });

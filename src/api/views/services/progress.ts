@@ -2,7 +2,9 @@
 // result includes a message that explains the wait. Pure.
 
 import type { ProgressView } from "#contract/cluster/system.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { deploymentsOf, deploymentToUndo } from "#core/facts/cluster/deployments.ts";
+import { dataRollbackAdvice } from "#core/facts/cluster/update-backups.ts";
 import { engineDownCondition, isOfflineEdgeNode } from "#core/facts/nodes/nodes.ts";
 import { findFailedAttempt, servicesAwaiting } from "#core/facts/services/completion.ts";
 import { currentVersion } from "#core/facts/services/current-version.ts";
@@ -67,7 +69,11 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
   const stack =
     service?.stack ??
     state.deployment.values().find(({ services }) => services.some(({ id }) => id === serviceId))?.stack;
-  return { ...view, ...mixtureField(state, stack, view.service) };
+  return {
+    ...view,
+    ...mixtureField(state, stack, view.service),
+    ...optionalField("dataRollback", dataRollbackAdvice(state, stack)),
+  };
 }
 
 function hasSettled({ done, tasks }: ProgressView): boolean {

@@ -60,7 +60,9 @@ export function findFailure(
         ...failedServices.flatMap((service) => failureDetails(service, hasProblem)),
         ...updatedServicesDetails(failedServices),
       ],
-      hint: isUnschedulable ? UNSCHEDULABLE_HINT : failureHint(first, rollbackHint(first, others, rollbackCommand)),
+      hint: isUnschedulable
+        ? UNSCHEDULABLE_HINT
+        : failureHint(first, rollbackHint(first, others, rollbackCommand)) + dataHint(first),
     },
   );
 }
@@ -102,6 +104,13 @@ function failureHint(service: ProgressView, rollback: string): string {
     ? "the program or healthcheck.test (healthcheck.disable: true runs it without a check)"
     : "the service";
   return `see ${logs}davit service ps --all ${name}. Correct ${culprit} and deploy again${rollback}`;
+}
+
+/** The message of an automatic rollback may have said this already. */
+function dataHint({ dataRollback, message }: ProgressView): string {
+  return dataRollback === undefined || message.includes(dataRollback)
+    ? ""
+    : `. If the new version has changed the data, ${dataRollback}`;
 }
 
 function rollbackHint(first: ProgressView, others: readonly ProgressView[], command: RollbackCommand): string {

@@ -105,7 +105,7 @@ export function rollbackStack(stack: string, hasConsent = false): Command<Rollba
     return deploy.changeSet.finish({
       stack,
       steps: deploy.steps,
-      warnings: [...deploy.warnings, ...newerDataWarnings(state, changed)],
+      warnings: [...deploy.warnings, ...newerDataWarnings(state, stack, changed)],
       needsConsent,
       ...(number !== undefined && createdAtMs !== undefined && { returnsTo: { number, createdAtMs } }),
     });

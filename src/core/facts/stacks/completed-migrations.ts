@@ -8,9 +8,9 @@ import { awaitedCompletions } from "../services/completion.ts";
 import { specOf } from "../services/current-version.ts";
 
 /** Like `migrationWarnings`, for a user's rollback. That also names the way back for data that the new code has written. */
-export function newerDataWarnings(state: State, services: readonly Service[]): readonly string[] {
+export function newerDataWarnings(state: State, stack: string, services: readonly Service[]): readonly string[] {
   const warnings = migrationWarnings(state, services);
-  const undo = dataRollbackAdvice(state, services[0]?.stack);
+  const undo = dataRollbackAdvice(state, stack);
   return warnings.length > 0 || undo === undefined ? warnings : [newerDataWarning(undo)];
 }
 
