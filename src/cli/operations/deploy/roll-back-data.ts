@@ -1,11 +1,13 @@
 // Rolls a stack back together with its data: shows what that costs, asks, waits, and says where the newer data is.
 
 import type { DataRollbackPlanView, DataRollbackView } from "#contract/services/data-rollbacks.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import { DavitError, rethrowAsTooOld } from "#core/base/errors.ts";
 import { formatUtcMinute } from "#core/base/format-time.ts";
 import { quoteWord } from "#core/base/shell-word.ts";
 import { formatRoundedDuration } from "#core/facts/services/rollouts.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
+import { isJobMode } from "#core/model/services/service-spec.ts";
 import { askConfirmation, type CliContext, printInfo, printResult, printTargetCluster } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
 import { isDetached, waitForOperation } from "../../base/poll.ts";
@@ -116,11 +118,7 @@ async function waitForData(context: CliContext, name: string): Promise<DataRollb
 async function waitForServices(context: CliContext, rollback: DataRollbackView, flags: Flags): Promise<void> {
   const { stack, items } = rollback;
   const services = await servicesAfterChange(context, stack, "the rollback");
-  for (const line of describeKeptData(
-    rollback,
-    services.map(({ name }) => name),
-  ))
-    printResult(context, toSingleLine(line));
+  for (const line of describeKeptData(rollback, services)) printResult(context, toSingleLine(line));
   const awaited = services.map((service) => ({ ...withExpectedVersion(service), startsNoRun: true }));
   await waitUnlessDetached(context, awaited, { ...flags, needsRoutes: true, rollbackCommand: false });
   const lost = items.filter(({ isGivenUp }) => isGivenUp === true).map(({ name }) => name);
@@ -136,7 +134,7 @@ async function waitForServices(context: CliContext, rollback: DataRollbackView, 
     printInfo(context, "correct the Compose file too: the next davit deploy applies it again");
 }
 
-function describeKeptData({ stack, items }: DataRollbackView, services: readonly string[]): readonly string[] {
+function describeKeptData({ items }: DataRollbackView, services: readonly ServiceView[]): readonly string[] {
   const kept = items.flatMap(({ keptAs, ...item }) => (keptAs === undefined ? [] : { ...item, keptAs }));
   if (kept.length === 0) return [];
   const byHand = kept.flatMap(({ kind, name, node, keptAs }) => {
@@ -145,15 +143,22 @@ function describeKeptData({ stack, items }: DataRollbackView, services: readonly
     return `in the Compose file, mount ${keptAs} as an external volume at ${name}`;
   });
   const uses = kept.flatMap(({ kind, keptAs }) => (kind === "volume" ? `davit volume use ${quoteWord(keptAs)}` : []));
-  const stop = `davit stop ${services.join(" ")}`;
-  const deploy = stack.startsWith("fn-") ? "deploy the newer code again" : "davit deploy";
-  const steps = [[stop, ...uses].join(" && "), ...byHand];
-  const way =
-    byHand.length === 0 && deploy === "davit deploy"
-      ? `${steps.join("")} && ${deploy}`
-      : [...steps, deploy].join("; then ");
+  // A deployment starts what is stopped, so a service that has completed would run again.
+  const active = services.filter(
+    ({ mode, completed, running }) => isJobMode(mode) || completed === undefined || running > 0,
+  );
+  const commands = [
+    ...(active.length === 0 ? [] : [`davit stop ${active.map(({ name }) => name).join(" ")}`]),
+    ...uses,
+  ];
+  const isFunction = services.every(isServerlessFunction);
+  const steps =
+    byHand.length === 0 && !isFunction
+      ? [[...commands, "davit deploy"].join(" && ")]
+      : [commands.join(" && "), ...byHand, isFunction ? "deploy the newer code again" : "davit deploy"];
   return [
     `the newer data is kept as ${kept.map(({ keptAs }) => keptAs).join(", ")}`,
-    `to return to the newer data, run: ${way}`,
+    `to return to the newer data, run: ${steps.filter((step) => step !== "").join("; then ")}`,
+    ...(isFunction ? [] : ["that needs the Compose file of the newer version"]),
   ];
 }
