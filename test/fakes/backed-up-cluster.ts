@@ -3,19 +3,25 @@
 
 import { expect } from "vitest";
 import { type ClusterData, clusterDataOf } from "#core/backups/cluster/data.ts";
+import { newCodeIn } from "#core/commands/backups/cluster/new-code.ts";
 import { type BackupChange, changeBackup, requestBackup } from "#core/commands/backups/cluster/settings.ts";
+import { withUpdateBackup } from "#core/commands/backups/cluster/update-backups.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
+import {
+  type DataRollbackRequest,
+  type DataRollbackResult,
+  requestDataRollback,
+} from "#core/commands/stacks/data-rollback/request.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { ClusterBackup } from "#core/model/cluster/cluster-backup.ts";
 import type { Rebuild, RebuildItem } from "#core/model/cluster/rebuild.ts";
 import type { EventDraft } from "#core/model/records.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
-import { applyChanges } from "#core/model/world.ts";
+import { applyChanges, type State, type World } from "#core/model/world.ts";
 import { prepareRebuild } from "#core/restore/rebuild/prepare.ts";
 import { recordItem, requireRebuild, startRebuild } from "#core/restore/rebuild/steps.ts";
-import { mapCurrent } from "#core/volumes/copy-list.ts";
 import { load } from "#test/compose/harness.ts";
 import { FakeClusterBackups } from "./cluster-backups.ts";
 import { commandContext } from "./command-context.ts";
@@ -43,6 +49,23 @@ export function composeStack(name: string, services: Record<string, Keys>, decla
   return stack ?? expect.fail(JSON.stringify(problems));
 }
 
+/** Returns the services of a shop whose application has this version, and keeps its data in a database. */
+export function shopServices(version: string, web: Keys = {}): Record<string, Keys> {
+  return { db: { ...on("n1", "db:/db"), image: "db:v1" }, web: { image: `web:${version}`, ...web } };
+}
+
+export function deployShop(...args: Parameters<typeof shopServices>): Command<unknown> {
+  return deployStack(composeStack("shop", shopServices(...args)));
+}
+
+/** Returns a cluster that runs version v1 of the shop. It has a repository, but no nightly backup yet. */
+export function backedUpShop(web: Keys = {}): BackedUpCluster {
+  const model = new BackedUpCluster().compose("shop", shopServices("v1", web));
+  model.run(30_000);
+  model.setBackup();
+  return model;
+}
+
 export class BackedUpCluster extends WorldModel {
   readonly repository = new FakeClusterBackups(this);
   readonly events: EventDraft[] = [];
@@ -64,12 +87,31 @@ export class BackedUpCluster extends WorldModel {
   compose(...args: Parameters<typeof composeStack>): this {
     this.apply(deployStack(composeStack(...args)));
     this.run(10_000);
-    for (const pin of this.state.volumePin.values())
-      this.state.volumePin.set(
-        pin.id,
-        mapCurrent(pin, () => ({ presence: "present" })),
-      );
+    this.repository.createVolumes();
     return this;
+  }
+
+  /** Applies the command after the backups that it needs, as the API does, and lets its rollouts end. */
+  update(command: Command<unknown>, { isSkipped = false, forMs = 30_000 } = {}): this {
+    this.apply((state, context) => {
+      const outcome = command(state, context);
+      return newCodeIn(state, outcome.changes, context).reduce((sum, newCode) => {
+        this.repository.beginUpdateBackup(newCode);
+        if (!isSkipped) this.repository.workOnUpdate(newCode.stack);
+        const made = this.repository.updateBackupOf(newCode.stack)?.entry;
+        this.repository.endUpdateBackup(newCode.stack);
+        return withUpdateBackup(state, sum, { ...newCode, made }, context);
+      }, outcome);
+    });
+    this.run(forMs);
+    return this;
+  }
+
+  readonly worldOf = (state: State): World => ({ ...this.world(), state });
+
+  requestDataRollback(request: Partial<DataRollbackRequest> = {}): DataRollbackResult {
+    const { worldOf } = this;
+    return this.apply(requestDataRollback({ stack: "shop", include: [], allowsStaying: false, worldOf, ...request }));
   }
 
   get backup(): ClusterBackup {

@@ -93,7 +93,7 @@ export class FakeClusterBackups implements ClusterBackupBackend {
       }
       this.#apply(nextStage(rollback, nowMs));
     }
-    for (const transfer of [...state.volumeTransfer.values()]) {
+    for (const transfer of state.volumeTransfer.values()) {
       const { id, volumeIds } = transfer;
       const action = nextTransferAction(worldOf(state), transfer).kind;
       const volumes = volumeIds.flatMap((volumeId) => state.volume.get(volumeId) ?? []);

@@ -76,7 +76,7 @@ export async function expectRemedyEnds(serving: Serving, kind: Kind, options: Pa
 }
 
 /** Lets the cluster work each time the command starts to wait. */
-class WaitingHarness extends Harness {
+export class WaitingHarness extends Harness {
   readonly #passTime: () => Promise<void>;
 
   constructor(options: HarnessOptions, passTime: () => Promise<void>) {

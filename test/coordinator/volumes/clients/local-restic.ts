@@ -3,7 +3,7 @@
 
 import { existsSync, mkdirSync, rmSync } from "node:fs";
 import type { VolumeOperations } from "#coordinator/agent-client/volume-operations.ts";
-import { createRepositoryClient } from "#coordinator/volumes/clients/repository-client.ts";
+import { createRepositoryClient, type RepositoryClient } from "#coordinator/volumes/clients/repository-client.ts";
 import { createResticClient, type ResticClient } from "#coordinator/volumes/clients/restic-client.ts";
 import { createLegacyRestic } from "#coordinator/volumes/legacy/restic-runner.ts";
 import type { EngineVolume, EngineVolumes, MountingContainer } from "#ports/engine-volumes.ts";
@@ -19,6 +19,14 @@ import { localHosts, type LocalNode } from "../local-hosts.ts";
  * `at-reserve` makes the disk of every repository count as almost full.
  */
 export function localRestic(host: LocalNode, users: readonly MountingContainer[], driverOpts = {}): ResticClient {
+  return createResticClient(localRepositoryClient(host, users, driverOpts));
+}
+
+export function localRepositoryClient(
+  host: LocalNode,
+  users: readonly MountingContainer[],
+  driverOpts = {},
+): RepositoryClient {
   const PATH = `${host.root}/bin:${process.env["PATH"] ?? ""}`;
   const handlers = createBackupOperations(
     (argv, options) => runCaptured(argv, { ...options, untrustedFolders: [], env: { ...options?.env, PATH } }),
@@ -28,7 +36,7 @@ export function localRestic(host: LocalNode, users: readonly MountingContainer[]
   const call = (_node: unknown, name: keyof typeof handlers, request: never): unknown =>
     handlers[name](context, request);
   const transports = { ...localHosts(host), operations: { call } as VolumeOperations };
-  return createResticClient(createRepositoryClient(transports, createLegacyRestic(transports)));
+  return createRepositoryClient(transports, createLegacyRestic(transports));
 }
 
 export function localContext(host: LocalNode, users: readonly MountingContainer[], driverOpts = {}): OperationContext {

@@ -3,11 +3,12 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { repositoryWithLockRetry } from "#coordinator/volumes/clients/restic-client.ts";
 import { SNAPSHOT_FOLDER } from "#core/model/functions/function-files.ts";
 import { LAST_BACKUP_FILE, parseLastBackup } from "#workers/agent/volumes/base/last-backup.ts";
 import { fingerprintData } from "#workers/agent/volumes/store/previous-data.ts";
 import { DATA, OPTIONS, useFakeRestic } from "./fake-restic.ts";
-import { localContext, localRestic } from "./local-restic.ts";
+import { localContext, localRepositoryClient, localRestic } from "./local-restic.ts";
 
 const { host, restic, place, backUp, targetWithForeignSnapshot } = useFakeRestic();
 
@@ -122,6 +123,18 @@ test("a sparse file that is larger than the disk is restored if restic can keep 
   expect(host.sh("ls volumes; echo 0.18.0 >version")).toBe("data");
   await restic.restore(place, "data", "latest");
   expect(host.sh("cat restore-args")).toContain("--sparse");
+});
+
+test("a rollback of data that lacks space is not told to delete the newer data", async () => {
+  host.sh(`mv volumes/data .; mount -t tmpfs -o size=10m tmpfs volumes; mv data volumes`);
+  onTestFinished(() => void host.sh("umount -l volumes"));
+  host.sh(`head -c 6M /dev/zero > ${DATA}/large`);
+  const { run } = repositoryWithLockRetry(localRepositoryClient(host, []), place, []);
+  const snapshot = { id: "1a2b3c4d", atMs: 0, bytes: 6 * 2 ** 20 };
+  await expect(run("restoreSnapshot", { volume: "data", snapshot })).rejects.toMatchObject({
+    code: "conflict",
+    message: expect.stringMatching(/the disk has room for .* deletes old data$/),
+  });
 });
 
 test("a volume restore is refused if the old and restored data do not both fit, unless the user allows deleting the old data, which nothing has changed since", async () => {

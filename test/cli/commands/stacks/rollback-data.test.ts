@@ -1,0 +1,226 @@
+// Tests what the command line says and asks about the backup before an update, and about `davit rollback --data`.
+
+import { describe, expect, test } from "vitest";
+import { EXIT } from "#cli/base/exit-codes.ts";
+import { backupOption } from "#cli/operations/deploy/update-backup.ts";
+import type { UpdateBackupView } from "#contract/services/data-rollbacks.ts";
+import { resolveService } from "#core/commands/base/resolve.ts";
+import { dataRollbackOf } from "#core/facts/cluster/data-rollbacks.ts";
+import { serve } from "#test/api/serving.ts";
+import { Harness, type HarnessOptions } from "#test/cli/harness.ts";
+import { localFolder } from "#test/cli/local-project.ts";
+import { BackedUpCluster, on, shopServices } from "#test/fakes/backed-up-cluster.ts";
+import { WaitingHarness } from "#test/remedies/owner.ts";
+
+const ADVICE = /davit stack rollback shop --data returns the code and the data to .* UTC; later writes leave/;
+const UNDO = "rollback --data --yes";
+const FOLDER = on("n2", "/srv/files:/files");
+const PAUSES = { deploy: { update_config: { failure_action: "pause" } } };
+
+type Services = (version: string) => object;
+
+/** Deploys v1 from a folder, and leaves the Compose file at v2. */
+async function setUp(servicesOf: Services = shopServices) {
+  const model = new BackedUpCluster();
+  model.setBackup();
+  const { client, backend } = await serve({ model });
+  const { cwd, write } = localFolder({});
+  const work = (): void => {
+    model.repository.workOnRollbacks();
+    for (const { id, serviceId } of model.state.task.values())
+      if (
+        /_(migrate|seed)$/.test(model.state.service.get(serviceId)?.name ?? "") &&
+        model.state.taskStatus.get(id)?.state === "running"
+      )
+        model.status(id, { state: "complete", exhausted: true, exitCode: 0 });
+  };
+  const passTime = async (): Promise<void> => {
+    work();
+    backend.run(1_000);
+  };
+  const davit = async (line: string, options: HarnessOptions = {}) => {
+    const cli = new WaitingHarness({ client, cwd, nowMs: model.nowMs, ...options }, passTime);
+    const code = await cli.run(...line.split(" "));
+    model.run(30_000, work);
+    model.repository.createVolumes();
+    return { code, said: cli.screen, asked: cli.asked };
+  };
+  const release = (version: string): void =>
+    write("compose.yaml", JSON.stringify({ name: "shop", services: servicesOf(version), volumes: { db: {} } }));
+  release("v1");
+  expect(await davit("deploy")).toMatchObject({ code: 0 });
+  release("v2");
+  const image = async () => (await client("GET /v1/services/{ref}", { ref: "shop_web" })).spec.template.container.image;
+  const stage = () => dataRollbackOf(model.state, "shop")?.stage;
+  return { model, repository: model.repository, client, davit, image, stage, write };
+}
+
+async function setUpUpdated(servicesOf?: Services) {
+  const shop = await setUp(servicesOf);
+  expect(await shop.davit("deploy")).toMatchObject({ code: 0, said: expect.stringContaining("backing up shop") });
+  return shop;
+}
+
+describe("the backup before an update", () => {
+  test.each([
+    ["a script", "error", "deploy", {}],
+    ["a script", "delay", "deploy", {}],
+    ["a terminal with --yes", "error", "deploy --yes", { answers: [] }],
+  ] as const)("%s goes on with a warning after its %s", async (_, field, line, options) => {
+    const { davit, repository, image } = await setUp();
+    repository[field] = "the cause";
+    const { code, said, asked } = await davit(line, options);
+    expect([code, asked, await image()]).toEqual([0, [], "web:v2"]);
+    expect(said.match(/warning: shop is not backed up before this update: the cause/g)).toHaveLength(1);
+  });
+
+  test.each([
+    ["y", 0, "web:v2"],
+    ["n", EXIT.conflict, "web:v1"],
+  ])("a terminal asks after a failed backup, and follows the answer %s", async (answer, code, expected) => {
+    const { davit, repository, image } = await setUp();
+    repository.error = "the cause";
+    const asked = [expect.stringContaining("Go on without this backup?")];
+    expect(await davit("deploy", { answers: [answer] })).toMatchObject({ code, asked });
+    expect(await image()).toBe(expected);
+  });
+
+  test("a terminal that answers no to a slow backup waits for its end, and is not asked again", async () => {
+    const cli = new Harness({ answers: ["n"] });
+    const slow = { stage: "running", doneBytes: 1, totalBytes: 2, trouble: "it is slow", warnings: [] } as const;
+    const views: UpdateBackupView[] = [slow, slow, slow, { stage: "done", doneBytes: 2, totalBytes: 2, warnings: [] }];
+    const { backup } = backupOption(cli.context(), {});
+    const skips =
+      typeof backup === "function" && (await backup("shop", async () => views.shift() ?? expect.fail("it has ended")));
+    expect([skips, views, cli.asked.length]).toEqual([false, [], 1]);
+  });
+
+  test.each(["deploy --no-backup", "service update shop_web --image web:v2 --no-backup"])(
+    "davit %s begins no backup",
+    async (line) => {
+      const { davit, repository, image } = await setUp();
+      expect([(await davit(line)).code, await image(), repository.updates]).toEqual([0, "web:v2", []]);
+      expect((await davit(UNDO)).said).toContain("it was not backed up before its update");
+    },
+  );
+
+  test("new code of a function with data is backed up first, and a new variable is not", async () => {
+    const { davit, repository, write } = await setUp();
+    const deploy = async (text: string, flags = "") => {
+      write("hi.ts", `export default { fetch: () => new Response('${text}') }`);
+      const { code, said } = await davit(`function deploy hi.ts --host hi.test --data -d${flags}`);
+      expect(code, said).toBe(0);
+      return repository.updates.length;
+    };
+    expect([await deploy("one"), await deploy("one", " --env A=b"), await deploy("two")]).toEqual([0, 0, 1]);
+  });
+});
+
+describe("davit rollback --data", () => {
+  test("it names the cost, asks, returns the code, and says where the newer data is", async () => {
+    const { davit, image } = await setUpUpdated();
+    const { code, said, asked } = await davit("rollback --data", { answers: ["y"] });
+    expect([code, asked, await image()]).toEqual([0, [expect.stringContaining("Continue?")], "web:v1"]);
+    expect(said).toMatch(/shop returns to deployment 1, and its data to 1970-01-01 .* UTC \(.* ago\)\.\nWrites since/);
+    expect(said).toMatch(/the newer data is kept as shop_db\.replaced-\w{8}\n/);
+    expect(said).toMatch(/&& davit deploy\nthat needs the Compose file of the newer version\n/);
+    expect(await davit(UNDO)).toMatchObject({ code: 0, said: expect.stringContaining("has already returned") });
+  });
+
+  test.each([
+    ["a dry run", `${UNDO} --dry-run`, {}, 0, "shop returns to deployment 1"],
+    ["the answer no", "rollback --data", { answers: ["n"] }, EXIT.failed, "nothing was changed"],
+    ["a script without --yes", "rollback --data", {}, EXIT.usage, "--yes"],
+    ["the name of one service", `${UNDO} web`, {}, EXIT.usage, "only to a whole stack"],
+    ["--include without --data", "rollback --include /srv", {}, EXIT.usage, "only together with --data"],
+  ] as const)("%s changes nothing", async (_, line, options, code, text) => {
+    const { davit, image, stage } = await setUpUpdated();
+    expect(await davit(line, options)).toMatchObject({ code, said: expect.stringContaining(text) });
+    expect([await image(), stage()]).toEqual(["web:v2", undefined]);
+  });
+
+  test("if some data stays, a script is refused, and a terminal is asked in spite of --yes", async () => {
+    const { davit, stage } = await setUpUpdated((version) => shopServices(version, FOLDER));
+    const said = expect.stringMatching(/keeps its newer writes:\n {2}\/srv\/files .*--include \/srv\/files/);
+    expect([await davit(UNDO), stage()]).toEqual([{ code: EXIT.conflict, said, asked: [] }, undefined]);
+    expect([await davit(UNDO, { answers: ["y"] }), stage()]).toMatchObject([
+      { code: 0, said, asked: { length: 1 } },
+      "done",
+    ]);
+  });
+
+  test("with --include, the way back names the folder that has the newer files", async () => {
+    const { davit } = await setUpUpdated((version) => shopServices(version, FOLDER));
+    const said = expect.stringMatching(/on n2, put \/srv\/files\.replaced-\w{8} in the place of \/srv\/files/);
+    expect(await davit(`${UNDO} --include /srv/files`)).toMatchObject({ code: 0, said });
+  });
+
+  test("a backup that cannot be fetched stops nothing, and the command can be repeated", async () => {
+    const { davit, repository, image } = await setUpUpdated();
+    repository.error = "the disk is full";
+    const said = expect.stringMatching(/the disk is full\n.*nothing was stopped/);
+    expect([await davit(UNDO), await image()]).toMatchObject([{ code: EXIT.conflict, said }, "web:v2"]);
+    repository.error = undefined;
+    expect([(await davit(UNDO)).code, await image()]).toEqual([0, "web:v1"]);
+  });
+
+  test("the printed way back works, and runs neither a job nor a service that has completed", async () => {
+    const { davit, image, model } = await setUpUpdated((version) => ({
+      ...shopServices(version, { depends_on: { migrate: { condition: "service_completed_successfully" } } }),
+      migrate: { image: `web:${version}`, restart: "no" },
+      seed: { image: "seed:v1", restart: "no" },
+      report: { image: "report:v1", "x-davit": { schedule: "0 3 1 1 *" } },
+    }));
+    const seedTasks = () => model.tasks(resolveService(model.state, "shop_seed").id).map(({ id }) => id);
+    const before = seedTasks();
+    const [, way = ""] = /to return to the newer data.*?run: (.*)/.exec((await davit(UNDO)).said) ?? [];
+    for (const command of way.split(" && ")) {
+      const { code, said } = await davit(command.replace("davit ", ""));
+
+      expect(code, said).toBe(0);
+    }
+    expect([await image(), model.nodesOf("shop_web").length, model.state.run.size]).toEqual(["web:v2", 1, 0]);
+    expect(seedTasks()).toEqual(before);
+    expect([...model.state.service.values()].filter(({ stopped }) => stopped)).toEqual([]);
+    expect((await davit(`${UNDO} --dry-run`)).said).toContain("shop returns to deployment 1,");
+  });
+});
+
+describe("messages about changed data", () => {
+  test.each(["rollback", "rollback --dry-run", "rollback web"])(
+    "davit %s names the way back for the data",
+    async (line) => {
+      const { davit } = await setUpUpdated();
+      expect((await davit(line)).said).toMatch(ADVICE);
+    },
+  );
+
+  test("a rollback names no way back if the update had no backup, or if it undoes later settings", async () => {
+    const [skipped, later] = [await setUp(), await setUpUpdated()];
+    await skipped.davit("deploy --no-backup");
+    await later.davit("service update shop_web --env-add A=b");
+    for (const { davit } of [skipped, later]) expect((await davit("rollback")).said).not.toContain("--data");
+  });
+
+  test("a failed deployment and the status after it name the way back for the data", async () => {
+    const { davit, model, client } = await setUp((version) => ({
+      ...shopServices(version, PAUSES),
+      worker: { image: `worker:${version}` },
+    }));
+    model.broken.add("web:v2");
+    expect(await davit("deploy")).toMatchObject({ code: EXIT.notConverged, said: expect.stringMatching(ADVICE) });
+    const { problems } = await client("GET /v1/status");
+    expect(Object.fromEntries(problems.map(({ kind, remedy }) => [kind, ADVICE.test(remedy)]))).toEqual({
+      deployment_failed: true,
+      service_degraded: true,
+    });
+  });
+
+  test("a rollback that only removes an added service names the way back for the data", async () => {
+    const { davit } = await setUpUpdated((version) => ({
+      ...shopServices("v1"),
+      ...(version === "v2" && { importer: { image: "importer:v1" } }),
+    }));
+    expect((await davit("rollback --dry-run")).said).toMatch(ADVICE);
+  });
+});
