@@ -25,7 +25,7 @@ import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
 import { type RollbackFlags, rollBackService } from "../../operations/deploy/roll-back-service.ts";
 import { createDatabaseConsent } from "../../operations/deploy/shared-database.ts";
 import { backupOption, NO_BACKUP_FLAG, type NoBackupFlag } from "../../operations/deploy/update-backup.ts";
-import type { YesFlag } from "../../operations/project/conflict.ts";
+import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
 import { findService, PROJECT_FLAGS, type ProjectFlags } from "../../operations/project/project.ts";
 import {
   variadicServiceArgument,
@@ -217,6 +217,7 @@ function parseScaleArgument(text: string): { readonly ref: string; readonly repl
 }
 
 type UpdateFlags = WaitFlags &
+  YesFlag &
   NoBackupFlag & {
     readonly force: boolean;
     readonly image?: string;
@@ -239,7 +240,9 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
       envAdd: repeatableFlag("K=V", "set an environment variable"),
       envRm: repeatableFlag("K", "remove an environment variable"),
       noBackup: NO_BACKUP_FLAG,
+      yes: YES_FLAG,
     },
+    aliases: { y: "yes" },
   },
   async func(flags, ref) {
     const env = parseVariables(flags.envAdd ?? [], flags.envRm ?? []);
