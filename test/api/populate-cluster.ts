@@ -2,7 +2,9 @@
 
 import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
 import type { CertificateRequest } from "#contract/network/ingress.ts";
+import { asId } from "#core/base/ids.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import type { DataRollback } from "#core/model/cluster/data-rollback.ts";
 import type { Rebuild } from "#core/model/cluster/rebuild.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { networkOf, serviceOf, stackOf } from "#test/fakes/stacks.ts";
@@ -27,6 +29,22 @@ export function addRebuild({ backend: { model } }: Serving): void {
     notes: [],
   };
   model.state.cluster.set("cluster", { ...clusterOf(model.state), rebuild });
+}
+
+export function addDataRollback({ backend: { model } }: Serving): void {
+  const place = { kind: "host_folder", name: "/a", source: "/a", node: "n1", nodeId: asId<"node">("n1") } as const;
+  const rollback: DataRollback = {
+    id: "rollback",
+    stack: "shop",
+    stage: "done",
+    stageSinceMs: 0,
+    backupId: "backup",
+    backupAtMs: 0,
+    returnsTo: 1,
+    deployment: 1,
+    items: [{ ...place, id: asId("item"), snapshot: "1a2b3c4d", bytes: 0, state: "swapped", keptAs: "/a.replaced-1" }],
+  };
+  model.state.cluster.set("cluster", { ...clusterOf(model.state), dataRollbacks: [rollback] });
 }
 
 /** Adds nodes, a stack, a certificate, a token, a secret and a registry login to the cluster. */

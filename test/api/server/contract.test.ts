@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { progressView } from "#api/views/services/progress.ts";
 import { ENDPOINTS } from "#contract/api.ts";
 import { progressSchema } from "#contract/cluster/system.ts";
-import { addRebuild, populateCluster, ownCertificate } from "../populate-cluster.ts";
+import { addDataRollback, addRebuild, populateCluster, ownCertificate } from "../populate-cluster.ts";
 import { serve } from "../serving.ts";
 
 type Operation = {
@@ -61,6 +61,7 @@ describe("API responses", () => {
     await serving.client("POST /v1/cluster-backup/runs", { body: {} });
     serving.backend.clusterRepository.work();
     addRebuild(serving);
+    addDataRollback(serving);
     const refs: Readonly<Record<string, string>> = {
       nodes: "n1",
       services: "shop_web",

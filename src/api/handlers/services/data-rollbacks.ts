@@ -7,6 +7,7 @@ import { optionalField } from "#core/base/optional-field.ts";
 import { requestDataRollback } from "#core/commands/stacks/data-rollback/request.ts";
 import { waitReasonOf } from "#core/commands/stacks/data-rollback/stages.ts";
 import { dataRollbackOf } from "#core/facts/cluster/data-rollbacks.ts";
+import { servicesOfStack } from "#core/facts/cluster/deployments.ts";
 import type { DataRollback } from "#core/model/cluster/data-rollback.ts";
 import type { State, World } from "#core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
@@ -21,6 +22,8 @@ export function dataRollbackHandlers(deps: ApiDependencies): Handlers<typeof con
   return {
     "GET /v1/stacks/{name}/update-backup": async ({ params: { name }, actor }) => {
       requireStackAccess(deps, actor, "stack.deploy", name);
+      if (servicesOfStack(backend.world().state, name).length === 0)
+        throw new DavitError("not_found", `there is no stack '${name}'`, { hint: "list the stacks: davit stack ls" });
       await backend.clusterBackups.waitForUpdateBackup(name, BACKUP_WAIT_MS);
       const attempt = backend.clusterBackups.updateBackupOf(name);
       if (attempt === undefined) return { stage: "none", doneBytes: 0, totalBytes: 0, warnings: [] };
