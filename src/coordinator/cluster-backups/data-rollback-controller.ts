@@ -157,7 +157,7 @@ export class DataRollbackController extends Controller {
 
   #startSwap(rollback: DataRollback, item: RollbackItem): void {
     const { queue, worldOf } = this.context;
-    const action = swapActionOf(worldOf(queue.state), item);
+    const action = swapActionOf(worldOf(queue.state), rollback, item);
     if (action !== "fetch" && action !== "swap") return;
     this.jobs.run(item.id, async () => {
       try {

@@ -4,7 +4,7 @@
 import { DavitError } from "../../../base/errors.ts";
 import { formatUtcMinute } from "../../../base/format-time.ts";
 import { optionalField } from "../../../base/optional-field.ts";
-import { dataRollbackOf, dataRollbacksOf, isUnfinished } from "../../../facts/cluster/data-rollbacks.ts";
+import { dataRollbackOf, dataRollbacksOf, forbidsTasks, isUnfinished } from "../../../facts/cluster/data-rollbacks.ts";
 import { deploymentsOf, servicesOfStack } from "../../../facts/cluster/deployments.ts";
 import { describeItem } from "../../../facts/cluster/rebuild.ts";
 import { backupToReturnTo, type PlacedBackup } from "../../../facts/cluster/update-backups.ts";
@@ -180,6 +180,8 @@ export function nextStage(seen: DataRollback, nowMs: number): Update {
     }
     if (stage !== "swapping" || items.some((item) => item.state === "pending" || item.state === "staged"))
       return undefined;
+    // A node that was lost during the stop may be back with the newer code.
+    if (remainingTasks(state, rollback).length > 0) return undefined;
     const kept = items.flatMap(({ keptAs }) => keptAs ?? []);
     const message = `the data of ${stack} is back at ${formatUtcMinute(backupAtMs)}${kept.length === 0 ? "" : `; the newer data is kept as ${kept.join(", ")}`}`;
     return outcomeOf(undefined, moveTo("starting"), [
@@ -207,10 +209,8 @@ export function waitReasonOf(world: World, rollback: DataRollback): string | und
   const { state, presence } = world;
   const { stage, items, failure } = rollback;
   if (stage === "preparing") return findObstacle(world, rollback)?.reason ?? failure;
-  if (stage === "stopping") {
-    const [task] = remainingTasks(state, rollback);
-    return task && `${taskName(task, state)} has not stopped yet`;
-  }
+  const [task] = forbidsTasks(rollback) ? remainingTasks(state, rollback) : [];
+  if (task !== undefined) return `${taskName(task, state)} has not stopped yet`;
   if (stage !== "swapping") return undefined;
   const open = items.filter((item) => item.state === "pending" || item.state === "staged");
   const away = open.find(({ nodeId }) => presence.get(nodeId) !== "ready");

@@ -2,6 +2,7 @@
 // like any restore. If that ends without success, the backup is fetched again. Pure.
 
 import { idSourceFrom } from "../../../base/ids.ts";
+import { isStoredAsLost } from "../../../facts/nodes/nodes.ts";
 import { pinOf } from "../../../facts/volumes/copies.ts";
 import { volumeExists } from "../../../facts/volumes/removed-volumes.ts";
 import { transferOf } from "../../../facts/volumes/volume-transfers.ts";
@@ -11,17 +12,19 @@ import type { State, World } from "../../../model/world.ts";
 import { ChangeSet } from "../../base/change-set.ts";
 import { outcomeOf, type Update } from "../../base/command.ts";
 import { recordReplacedData, replacedDataName } from "../../volumes/replaced-data.ts";
-import { isGivenUp, putRollback, updateRollback } from "./stages.ts";
+import { isGivenUp, putRollback, remainingTasks, updateRollback } from "./stages.ts";
 
 /** `fetch` and `swap` are calls to the item's node. `record` only changes the state, with `recordSwaps`. */
 export type SwapAction = "fetch" | "swap" | "record" | "none";
 
-export function swapActionOf({ state, presence }: World, item: RollbackItem): SwapAction {
+export function swapActionOf({ state, presence }: World, rollback: DataRollback, item: RollbackItem): SwapAction {
   if (item.state === "swapped" || item.state === "given_up") return "none";
   if (isGivenUp(state, item) || isTransferred(state, item)) return "record";
   if (item.volumeId !== undefined && transferOf(state, item.volumeId) !== undefined) return "none";
   if (presence.get(item.nodeId) !== "ready") return "none";
   if (item.state === "pending") return "fetch";
+  // A node that was lost during the stop comes back with its tasks.
+  if (isStoredAsLost(state, item.nodeId) || remainingTasks(state, rollback).length > 0) return "none";
   return item.volumeId === undefined ? "swap" : "record";
 }
 
@@ -34,11 +37,11 @@ function isTransferred(state: State, { id, volumeId }: RollbackItem): boolean {
 export function recordSwaps(seen: DataRollback, worldOf: (state: State) => World, nowMs: number): Update {
   return updateRollback(seen, (rollback, state) => {
     const world = worldOf(state);
-    if (rollback.items.every((item) => swapActionOf(world, item) !== "record")) return undefined;
+    if (rollback.items.every((item) => swapActionOf(world, rollback, item) !== "record")) return undefined;
     const transfers: Change[] = [];
     const items = rollback.items.map((item): RollbackItem => {
       const { id, volumeId, nodeId } = item;
-      if (swapActionOf(world, item) !== "record") return item;
+      if (swapActionOf(world, rollback, item) !== "record") return item;
       if (volumeId === undefined || isGivenUp(state, item)) return { ...item, state: "given_up" };
       const keptAs = keptNameOf(item);
       if (isTransferred(state, item))
