@@ -3,7 +3,7 @@
 // the first seed. Usage: npm run sim
 // -- [--seeds N] [--seed SEED|new] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N]
 // [--commands a,b] [--services TRAIT] [--stop] [--invariant NAME] [--progress] [--pair] [--sites]
-// [--stacks] [--backups] [--volumes [--actions a,b]]
+// [--stacks] [--backups] [--undo] [--volumes [--actions a,b]]
 
 import { randomInt } from "node:crypto";
 import { parseArgs } from "node:util";
@@ -55,6 +55,7 @@ const { values } = parseArgs({
     sites: { type: "boolean", default: false },
     stacks: { type: "boolean", default: false },
     backups: { type: "boolean", default: false },
+    undo: { type: "boolean", default: false },
     stop: { type: "boolean", default: false },
     trace: { type: "boolean", default: false },
     json: { type: "boolean", default: false },
@@ -64,14 +65,14 @@ const { values } = parseArgs({
 
 if (values.seed === "new") values.seed = String(randomInt(1_000_000, 2_000_000_000));
 
-const MODES = (["pair", "sites", "stacks", "backups", "volumes"] as const).filter((name) => values[name]);
+const MODES = (["pair", "sites", "stacks", "backups", "undo", "volumes"] as const).filter((name) => values[name]);
 if (MODES.length > 1) {
-  console.error("sim: use only one of --pair, --sites, --stacks, --backups and --volumes");
+  console.error("sim: use only one of --pair, --sites, --stacks, --backups, --undo and --volumes");
   process.exit(2);
 }
 const FAULT_NAMES = [
   ...[...FAULTS, ...(values.pair ? PAIR_FAULTS : []), ...(values.sites ? SITE_FAULTS : [])].map(({ name }) => name),
-  ...(values.backups ? BACKUP_FAULT_NAMES : []),
+  ...(values.backups || values.undo ? BACKUP_FAULT_NAMES : []),
 ];
 const UNREAD = (values.volumes ? (["jobs", "commands", "services"] as const) : (["actions"] as const)).find(
   (name) => values[name] !== undefined,
@@ -81,14 +82,14 @@ if (UNREAD !== undefined) {
   process.exit(2);
 }
 const UNUSED =
-  (values.stacks || values.backups) &&
+  (values.stacks || values.backups || values.undo) &&
   (["jobs", "commands", "services"] as const).find((name) => values[name] !== undefined);
 if (UNUSED) {
   console.error(`sim: --${UNUSED} does not work with --${MODES[0]}`);
   process.exit(2);
 }
 const KIND = MODES[0] ?? "general";
-const IS_ABOUT_DATA = values.volumes || values.backups;
+const IS_ABOUT_DATA = values.volumes || values.backups || values.undo;
 const MODE_FLAG = MODES.map((name) => `--${name} `).join("");
 
 function integerOption(name: "seeds" | "seed" | "storm" | "nodes" | "jobs" | "workers", least: number): number {
@@ -106,6 +107,7 @@ function optionsOf(seed: number): RunOptions {
     hasStandby: values.pair,
     hasSites: values.sites,
     isAboutBackups: values.backups,
+    isAboutUndo: values.undo,
     isAboutStacks: values.stacks,
     ...(values.invariant === undefined ? {} : { invariant: values.invariant }),
     ...(values.storm === undefined ? {} : { stormMs: integerOption("storm", 1) * 1_000 }),

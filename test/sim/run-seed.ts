@@ -23,6 +23,7 @@ import { SITE_FAULTS } from "./sites/site-workload.ts";
 import { LeavingChecks } from "./stacks/leaving-checks.ts";
 import { RollbackChecks } from "./stacks/rollback-checks.ts";
 import { type StackChecks, StackOwner } from "./stacks/stack-owner.ts";
+import { runUndoSeed } from "./undo/run-seed.ts";
 import type { ActionName } from "./volumes/data-operator.ts";
 import { runVolumeSeed } from "./volumes/run-seed.ts";
 import { type Fault, FaultInjector, FAULTS, type CoverageMatrix } from "./workload/faults.ts";
@@ -70,6 +71,8 @@ export type RunOptions = {
   readonly isAboutVolumes?: boolean;
   /** Runs the simulation of the cluster's backups and its rebuild instead. */
   readonly isAboutBackups?: boolean;
+  /** Runs the simulation of updates that are undone with their data instead. */
+  readonly isAboutUndo?: boolean;
   /** Gives the coordinator a standby, and adds the faults and checks of a pair. */
   readonly hasStandby?: boolean;
   /** Adds edge nodes in two sites, with their faults, commands and checks. `nodes` then counts the main site. */
@@ -108,6 +111,7 @@ export type RunResult = {
 export function runSeed(options: RunOptions): RunResult {
   if (options.isAboutVolumes === true) return runVolumeSeed(options);
   if (options.isAboutBackups === true) return runBackupSeed(options);
+  if (options.isAboutUndo === true) return runUndoSeed(options);
   const run = new Run(options);
   run.runWithFaults(options.stormMs ?? (options.hasSites === true ? SITES_FAULT_PHASE_MS : FAULT_PHASE_MS));
   run.runRecovery();

@@ -16,7 +16,7 @@ export function seedBlocks(first: number, last: number): readonly (readonly [num
 export function violationsOf(
   first: number,
   last: number,
-  mode?: "volumes" | "pair" | "sites" | "stacks" | "backups",
+  mode?: "volumes" | "pair" | "sites" | "stacks" | "backups" | "undo",
 ): readonly string[] {
   const found: string[] = [];
   for (let seed = first; seed <= last; seed++) {
@@ -26,6 +26,7 @@ export function violationsOf(
       hasStandby: mode === "pair",
       hasSites: mode === "sites",
       isAboutBackups: mode === "backups",
+      isAboutUndo: mode === "undo",
       isAboutStacks: mode === "stacks",
     });
     if (violation === undefined) continue;

@@ -120,7 +120,7 @@ export function unusedChecks({ seeds, uses }: Sweep, kind: SimulationKind): read
 
 /** Renders how often each check and each exemption applied. */
 export function renderUses({ uses }: Sweep, kind: SimulationKind): string {
-  const checks = new Set([...(kind === "volumes" || kind === "backups" ? [] : CHECKS.general), ...CHECKS[kind]]);
+  const checks = new Set([...(["volumes", "backups", "undo"].includes(kind) ? [] : CHECKS.general), ...CHECKS[kind]]);
   const row = (name: string): string => `${String(uses.get(name) ?? 0).padStart(12)} ${name}`;
   return ["checks:", ...[...checks].map(row), "exemptions:", ...EXEMPTIONS.map(row)].join("\n");
 }

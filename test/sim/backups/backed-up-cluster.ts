@@ -10,7 +10,7 @@ import type { DataWitness } from "../volumes/volume-clients.ts";
 import { type Fault, fault } from "../workload/faults.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
-import { BackupChecks, type BackupHistory } from "./backup-checks.ts";
+import type { BackupHistory } from "./backup-checks.ts";
 import { SimBackupClient } from "./backup-client.ts";
 import { MemoryBlobs } from "./memory-blobs.ts";
 import { NodeBackups } from "./node-backups.ts";
@@ -37,13 +37,13 @@ export class BackedUpCluster {
   readonly #repository: SimRepository;
   #lostAnswerShare = 0;
 
-  constructor(cluster: Cluster, history: BackupHistory) {
+  constructor(cluster: Cluster, history: Omit<BackupHistory, "requests">) {
     const { simulation } = cluster;
     this.cluster = cluster;
     this.data = new StackData(cluster, history.log);
     this.#repository = history.repository;
     simulation.peerIntervalMs = 30_000;
-    simulation.observers.push(new BackupChecks(history, cluster.state), this.data);
+    simulation.observers.push(this.data);
     reportLoggedBugs(simulation.journal, history.findings);
     for (const host of cluster.nodes) host.fetchImage = async (reference) => this.#fetchImage(host, reference);
     this.#addControllers();

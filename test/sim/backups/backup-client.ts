@@ -117,6 +117,10 @@ export class SimBackupClient implements ClusterBackupClient {
         nodes.takeLock(operation, target.volumeId);
         return nodes.createSnapshot(operation, target.sourceVolumeName, request);
       },
+      restoreSnapshot: (request) => (operation) => {
+        nodes.takeLock(operation, target.volumeId);
+        return nodes.restoreSnapshot(operation, target.volumeId, request.snapshot.id).then(() => null);
+      },
       restoreInPlace: (request) => (operation) => {
         nodes.takeLock(operation, target.volumeId);
         return nodes.restoreInPlace(operation, request);

@@ -1,8 +1,10 @@
 // Models what the agents do for the backups of the whole cluster, in the steps of the real ones in
-// workers/agent/volumes: they hold a moment, save a snapshot, and restore one in place. A fault can come between any two.
+// workers/agent/volumes: they hold a moment, save a snapshot, and restore one. A fault can come between any two.
 
 import { DavitError } from "#core/base/errors.ts";
+import type { VolumeId } from "#core/base/ids.ts";
 import type { DataFacts } from "#core/model/cluster/cluster-backup.ts";
+import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import type { SnapshotResult } from "#core/model/volumes/volume-backup.ts";
 import type { SnapshotRequest } from "#core/protocol/backup-calls.ts";
 import {
@@ -139,6 +141,28 @@ export class NodeBackups {
     };
   }
 
+  /** A killed agent leaves a part of the data in the staging volume. */
+  async restoreSnapshot(operation: NodeOperation, volumeId: string, snapshot: string): Promise<void> {
+    const { host } = operation;
+    const [disk, staging] = [this.#data.diskOf(host), stagingName("incoming", volumeId as VolumeId)];
+    await operation.spend(COPY_MS);
+    this.#checkDocker(host, staging);
+    disk.entries.delete(staging);
+    const files = this.#data.findOrCreate(host, staging, { "davit.cluster": CLUSTER_ID });
+    try {
+      const missing = [...this.#repository.read(snapshot)];
+      for (const share of [0.5, 1]) {
+        await operation.spend(DOWNLOAD_MS / 2);
+        if (this.#data.fullHosts.has(host)) throw new DavitError("conflict", FULL_DISK_ERROR, { kind: "no_space" });
+        files.push(...missing.splice(0, missing.length * share));
+      }
+    } catch (error) {
+      disk.entries.delete(staging);
+      throw error;
+    }
+    operation.log(`has restored ${staging} from ${snapshot}`);
+  }
+
   async restoreInPlace(
     operation: NodeOperation,
     { source, snapshot, labels }: InPlaceRestore,
@@ -177,6 +201,7 @@ export class NodeBackups {
       this.#data.moveFolder(host, incomingFolderOf(source), source);
     } else if (!exists(keepAs) || !exists(source))
       throw new DavitError("conflict", "the new data is not there any more", { kind: "staged_data_missing" });
+    operation.log(`has exchanged ${source}`);
     return exists(keepAs) ? { keptAs: keepAs } : {};
   }
 

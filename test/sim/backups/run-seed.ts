@@ -13,7 +13,7 @@ import { FaultInjector, FAULTS } from "../workload/faults.ts";
 import { UntrustedClients } from "../workload/untrusted-clients.ts";
 import { Cluster } from "../world/cluster.ts";
 import { BACKUP_FAULT_NAMES, BackedUpCluster } from "./backed-up-cluster.ts";
-import { type BackupHistory, type Index, readNewestIndex } from "./backup-checks.ts";
+import { BackupChecks, type BackupHistory, type Index, readNewestIndex } from "./backup-checks.ts";
 import { joinHosts, prepareState, rebuildOn } from "./new-hosts.ts";
 import { folderOf, Owner, randomShape, type StackShape } from "./owner.ts";
 import { RebuildChecks } from "./rebuild-checks.ts";
@@ -76,6 +76,7 @@ class BackupRun {
 
   #equip(cluster: Cluster): Hosts {
     const { findings, repository } = this.#history;
+    cluster.simulation.observers.push(new BackupChecks(this.#history, cluster.state));
     const [world, user] = [new BackedUpCluster(cluster, this.#history), new CommandRunner(cluster, findings)];
     const hosts = { world, user, owner: new Owner({ world, user, repository, shapes: this.#shapes }) };
     this.#all.push(hosts);

@@ -100,8 +100,8 @@ function startOf({ id, startedMs }: SimContainer): string {
   return `${id} ${startedMs}`;
 }
 
-export function sourcesOf({ request }: SimContainer): readonly string[] {
-  return sourcesIn(request?.task.container ?? { mounts: [] });
+export function sourcesOf({ request, imageVolumes = {} }: SimContainer): readonly string[] {
+  return [...sourcesIn(request?.task.container ?? { mounts: [] }), ...Object.values(imageVolumes)];
 }
 
 export function sourcesIn({ mounts }: Pick<TaskTemplate["container"], "mounts">): readonly string[] {

@@ -2,6 +2,10 @@
 // begins with its invariant.
 
 /** The checks that a sweep of each simulation must use. */
+/** The simulation of undone updates aims each of these faults at each of these stages. */
+export const UNDO_VICTIMS = ["coordinator killed", "agent killed", "node isolated"] as const;
+export const UNDO_STAGES = ["backing up", "preparing", "stopping", "swapping", "starting"] as const;
+
 export const CHECKS = {
   general: [
     "S1 epoch of a commit",
@@ -146,6 +150,22 @@ export const CHECKS = {
     "B8 backup",
     "B8 rebuild",
   ],
+  undo: [
+    "U1 start",
+    "U1 moment across nodes",
+    "U2 backup first",
+    "U2 one deployment",
+    "U2 three deployments",
+    "U2 after a removal",
+    "U3 named volume",
+    "U3 image's volume",
+    "U3 host folder",
+    "U4 writes",
+    "U5 failed",
+    "U6 update",
+    "U6 undo",
+    ...UNDO_VICTIMS.flatMap((victim) => UNDO_STAGES.map((stage) => `U6 ${victim} while ${stage}` as const)),
+  ],
 } as const;
 
 /** The cases in which davit does not promise an invariant. */
@@ -183,6 +203,10 @@ export const EXEMPTIONS = [
   "D2 task older than a choice",
   "D3 deleted in the container",
   "B4 entry with a warning",
+  "U1 backup with a warning",
+  "U1 task on a lost node",
+  "U3 update without a backup",
+  "U6 no usable backup",
   "B6 failed update",
   "P4 nodes obey old data",
   "R1 added data without consent",

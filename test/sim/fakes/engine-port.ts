@@ -79,7 +79,9 @@ export class EnginePort implements ContainerEngine {
   inspectContainer(id: string): Promise<EngineContainer | undefined> {
     return this.#query("inspect container", () => {
       const container = this.#machine.containers.get(id);
-      return container === undefined ? undefined : toEngineContainer(container);
+      if (container === undefined) return undefined;
+      const { imageVolumes } = container;
+      return { ...toEngineContainer(container), ...(imageVolumes && { imageVolumes }) };
     });
   }
 

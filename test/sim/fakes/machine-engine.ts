@@ -1,8 +1,10 @@
 // Holds the containers, images, volumes and networks of a simulated machine, and a daemon that may be down. The agent
 // accesses them through engine-port.ts. Invariant checks read them directly.
 
+import type { ImageVolumes } from "#core/model/services/mounts.ts";
 import type { ContainerRequest, EngineEvent, EngineNetwork } from "#ports/container-engine.ts";
 import { EngineError } from "#ports/container-engine.ts";
+import { imageVolumesOf } from "#workers/agent/engine/image-volumes.ts";
 import type { HostClock } from "../kernel/host-clock.ts";
 import { Lifetime, type Scheduler } from "../kernel/scheduler.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
@@ -25,6 +27,8 @@ export type Program = {
   readonly isStubborn?: boolean;
   /** The image is in no registry. */
   readonly isMissing?: boolean;
+  /** The paths that the image declares with VOLUME. */
+  readonly volumePaths?: readonly string[];
 };
 
 export type SimContainer = {
@@ -40,6 +44,7 @@ export type SimContainer = {
   finishedAtMs: number | undefined;
   /** The container's health check fails although its image is good. */
   isSick?: boolean;
+  imageVolumes?: ImageVolumes;
 };
 
 export type EngineFaults = {
@@ -151,6 +156,10 @@ export class MachineEngine {
     // Like the real engine, silently create a missing volume as an empty one, without labels.
     for (const mount of mounts) if (mount.kind === "volume") this.volumes.add(mount.volume, false);
     const container = this.put(request.name, request.labels, request);
+    for (const { mount } of imageVolumesOf(request, this.programOf(image).volumePaths ?? [])) {
+      this.volumes.add(mount.volume, true);
+      container.imageVolumes = { ...container.imageVolumes, [mount.target]: mount.volume };
+    }
     this.observer.created(container);
     this.emit({ kind: "container", action: "create", containerId: container.id });
     return container;

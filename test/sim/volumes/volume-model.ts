@@ -107,6 +107,6 @@ export class VolumeModel extends BaseObserver {
   }
 }
 
-export function volumesOf({ request }: SimContainer): readonly string[] {
-  return request?.task.volumes.map(({ name }) => name) ?? [];
+export function volumesOf({ request, imageVolumes = {} }: SimContainer): readonly string[] {
+  return [...(request?.task.volumes.map(({ name }) => name) ?? []), ...Object.values(imageVolumes)];
 }
