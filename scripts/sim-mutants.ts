@@ -1,7 +1,7 @@
 // Runs the simulator with each mutant (a deliberate bug) and prints the invariant and seed that caught it. For code that
 // is not simulated it runs the mutant's unit test. Exits with 1 if a mutant survives, or if a simulation hangs or
 // crashes. Usage: npm run sim:mutants [-- --seeds N] [--workers N] [--only PART_OF_NAME] [--volumes] [--pair]
-// [--sites] [--stacks] [--backups]
+// [--sites] [--stacks] [--backups] [--undo]
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -30,6 +30,7 @@ const { values } = parseArgs({
     pair: { type: "boolean", default: false },
     sites: { type: "boolean", default: false },
     backups: { type: "boolean", default: false },
+    undo: { type: "boolean", default: false },
     stacks: { type: "boolean", default: false },
   },
 });
@@ -46,7 +47,8 @@ async function run(mutant: Mutant): Promise<Verdict> {
 /** Most seeds go to the quickest runs with the mutant's triggers, and some to unrestricted ones. */
 function searchesFor(mutant: Mutant): readonly Search[] {
   const kind = kindFlags(mutant);
-  if (mutant.isAboutStacks === true || mutant.isAboutBackups === true) return [{ flags: kind, share: 1 }];
+  if ((mutant.isAboutStacks ?? mutant.isAboutBackups ?? mutant.isAboutUndo) === true)
+    return [{ flags: kind, share: 1 }];
   const restricted = [
     ...kind,
     ...(mutant.faults === undefined ? [] : ["--faults", mutant.faults.join(",")]),
@@ -84,7 +86,9 @@ async function runUnitTest(name: string, { file, title }: NonNullable<Mutant["te
 }
 
 /** Returns the flags that select the simulation which runs the mutant's code. */
-function kindFlags({ actions, isAboutPair, isAboutSites, isAboutStacks, isAboutBackups }: Mutant): readonly string[] {
+function kindFlags(mutant: Mutant): readonly string[] {
+  const { actions, isAboutPair, isAboutSites, isAboutStacks, isAboutBackups, isAboutUndo } = mutant;
+  if (isAboutUndo === true) return ["--undo"];
   if (isAboutBackups === true) return ["--backups"];
   if (isAboutStacks === true) return ["--stacks"];
   if (isAboutSites === true) return ["--sites"];
@@ -147,12 +151,13 @@ async function watchProgress(child: {
 async function main(): Promise<number> {
   const startedMs = performance.now();
   const chosen = MUTANTS.filter(
-    ({ name, actions, test, isAboutPair, isAboutSites, isAboutStacks, isAboutBackups }) =>
+    ({ name, actions, test, isAboutPair, isAboutSites, isAboutStacks, isAboutBackups, isAboutUndo }) =>
       values.only.some((part) => name.includes(part)) &&
       (!values.volumes || (actions ?? test) !== undefined) &&
       (!values.sites || isAboutSites === true) &&
       (!values.stacks || isAboutStacks === true) &&
       (!values.backups || isAboutBackups === true) &&
+      (!values.undo || isAboutUndo === true) &&
       (!values.pair || isAboutPair === true),
   );
   const waiting = [...chosen];

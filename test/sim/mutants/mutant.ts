@@ -36,4 +36,6 @@ export type Mutant = Catcher & {
   readonly isAboutStacks?: true;
   /** The bug needs the backups of the whole cluster, or a rebuild. */
   readonly isAboutBackups?: true;
+  /** The bug needs an update that is undone with its data. */
+  readonly isAboutUndo?: true;
 };

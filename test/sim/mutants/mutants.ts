@@ -12,6 +12,7 @@ import { ROUTE_MUTANTS } from "./route-mutants.ts";
 import { SITE_MUTANTS } from "./site-mutants.ts";
 import { STACK_MUTANTS } from "./stack-mutants.ts";
 import { TRIAL_MUTANTS } from "./trial-mutants.ts";
+import { UNDO_MUTANTS } from "./undo-mutants.ts";
 import { UNSIMULATED_MUTANTS } from "./unsimulated-mutants.ts";
 import { VOLUME_MUTANTS } from "./volume-mutants.ts";
 
@@ -437,4 +438,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...SITE_MUTANTS,
   ...STACK_MUTANTS,
   ...BACKUP_MUTANTS,
+  ...UNDO_MUTANTS,
 ];
