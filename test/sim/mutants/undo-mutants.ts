@@ -21,7 +21,7 @@ const MUTANTS: readonly Mutant[] = [
     name: "a rollback of data uses the backup from before the last attempt at an update",
     invariant: "U2",
     in: "withUpdateBackup",
-    find: "firstId: goesOn ? first.id : id",
+    find: "firstId: goesOn && last !== undefined ? last.firstId : id",
     replace: "firstId: id",
   },
   {

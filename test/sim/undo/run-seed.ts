@@ -7,8 +7,10 @@ import { commitAfterBackups } from "#api/server/update-backups.ts";
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { Command } from "#core/commands/base/command.ts";
+import { guardDataRollbacks } from "#core/commands/stacks/data-rollback/guard.ts";
 import { requestDataRollback } from "#core/commands/stacks/data-rollback/request.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { recordDeployments } from "#core/commands/stacks/record-deployment.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
 import { dataRollbackOf, isUnfinished } from "#core/facts/cluster/data-rollbacks.ts";
 import { deploymentsOf } from "#core/facts/cluster/deployments.ts";
@@ -47,6 +49,10 @@ export function runUndoSeed(options: RunOptions): RunResult {
   return run.result();
 }
 
+function asInApi(command: Command<unknown>): Command<unknown> {
+  return recordDeployments(guardDataRollbacks(command));
+}
+
 class UndoRun {
   readonly #options: RunOptions;
   readonly #chance: SeededRandom;
@@ -60,7 +66,11 @@ class UndoRun {
   readonly #checks: UndoChecks;
   readonly #stageFaults: StageFaults;
   readonly #faultNames: readonly string[];
+  /** Decides when the user repeats an undone release, or interferes with a rollback. */
+  readonly #whims: SeededRandom;
   #good: Release;
+  /** The first bad release that has followed the good one. */
+  #bad: { readonly release: Release; readonly crashes: boolean } | undefined;
 
   constructor(options: RunOptions) {
     const { seed, nodes, faults, invariant, isTraced = false } = options;
@@ -75,6 +85,7 @@ class UndoRun {
     this.#user = new CommandRunner(cluster, findings);
     this.#owner = new Owner({ world: this.#world, user: this.#user, repository: this.#repository, shapes: [] });
     this.#releases = new Releases(chance.fork("releases"), simulation.programs);
+    this.#whims = chance.fork("whims");
     this.#good = this.#releases.first;
     this.#checks = new UndoChecks(this.#world, history);
     this.#stageFaults = new StageFaults(this.#world, findings);
@@ -130,7 +141,7 @@ class UndoRun {
   updateAndUndo(): boolean {
     const { stormMs = FAULT_PHASE_MS } = this.#options;
     if (this.#chance.happens(0.3)) {
-      this.#good = this.#releases.next(this.#good, false);
+      [this.#good, this.#bad] = [this.#releases.next(this.#good, false), undefined];
       if (!this.#deployGoodRelease()) return false;
     }
     const earlierId = dataRollbackOf(this.#cluster.state, STACK)?.id;
@@ -166,15 +177,17 @@ class UndoRun {
   /** The user either rolls back the code and deploys the same again, or tries a fix that crashes too. */
   #deployBadReleases(): void {
     const chance = this.#chance;
-    const crashes = chance.happens(0.5);
+    const undone = this.#whims.happens(0.5) ? this.#bad : undefined;
+    const crashes = undone?.crashes ?? chance.happens(0.5);
     const triesFixes = crashes && chance.happens(0.5);
-    let bad = this.#releases.reshaped(this.#releases.next(this.#good, crashes));
+    let bad = undone?.release ?? this.#releases.reshaped(this.#releases.next(this.#good, crashes));
+    this.#bad = { release: bad, crashes };
     for (let left = chance.oneOf(1, 1, 3, 3, 5); left > 0; left--) {
       this.#deploy(bad);
       this.#run(chance.between(1_000, 20_000));
       if (triesFixes) bad = this.#releases.next(bad, true);
       else if (left > 1 || chance.happens(0.3)) {
-        void this.#user.run("rollback", rollbackStack(STACK, true));
+        this.#rollBackCode();
         this.#run(chance.between(1_000, 15_000));
       }
     }
@@ -184,7 +197,7 @@ class UndoRun {
   #deploy(release: Release): void {
     const { simulation } = this.#cluster;
     const [isScript, skipsAtMs] = [this.#chance.happens(0.3), simulation.nowMs + PATIENCE_MS];
-    const command = deployStack(this.#releases.specOf(release));
+    const command = asInApi(deployStack(this.#releases.specOf(release)));
     let [asked, unmet]: [unknown, string | undefined] = [undefined, "no coordinator answers"];
     simulation.journal.write("user", `deploy ${[...release].map((entry) => entry.join(":")).join(" ")}`);
     this.#require("U6 update", () => {
@@ -224,10 +237,17 @@ class UndoRun {
     this.#runUntil(NIGHTLY_RUN_MS, () => (lastRunId() === earlierId ? "the run has not ended" : undefined));
   }
 
+  #rollBackCode(): void {
+    void this.#user.run("rollback", asInApi(rollbackStack(STACK, true)), () => this.#checks.allowDeployment());
+  }
+
   /** Requests the rollback unless one is running or done, and says what is still missing. */
   #rollBack(earlierId: string | undefined): string | undefined {
     const rollback = dataRollbackOf(this.#cluster.state, STACK);
-    if (rollback !== undefined && isUnfinished(rollback)) return `the rollback is still ${rollback.stage}`;
+    if (rollback !== undefined && isUnfinished(rollback)) {
+      if (this.#whims.happens(0.02)) this.#rollBackCode();
+      return `the rollback is still ${rollback.stage}`;
+    }
     if (rollback?.stage === "done" && rollback.id !== earlierId) return undefined;
     const { worldOf } = this.#user;
     void this.#user.run(

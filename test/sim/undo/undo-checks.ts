@@ -37,8 +37,8 @@ type Update = {
   backup?: { readonly isMade: boolean; readonly entry: StackEntry | undefined; readonly expiredCount: number };
   /** The number of the last write before the new code first ran. */
   lastOldWrite?: number;
-  /** The number of the newest deployment at the last request for a rollback. */
-  usersDeployment?: number | undefined;
+  /** The highest number of a deployment that the user's own commands explain while a rollback prepares. */
+  usersDeployment: number;
   /** The tasks that existed when the rollback began to stop them. */
   stoppedTaskIds?: ReadonlySet<string>;
   readonly lostHosts: Set<Host>;
@@ -67,12 +67,16 @@ export class UndoChecks extends BaseObserver {
         return { host, source, files, before: [...files] };
       }),
     );
-    this.#update = { good, places, deployments: 0, lostHosts: new Set() };
+    this.#update = { good, places, deployments: 0, usersDeployment: 0, lostHosts: new Set() };
   }
 
   /** Whether faults have left the update without a backup to which its data may return. */
   get lacksBackup(): boolean {
     return !isUsable(this.#update?.backup?.entry);
+  }
+
+  allowDeployment(): void {
+    if (this.#update !== undefined) this.#update.usersDeployment += 1;
   }
 
   endUpdate(): void {
@@ -101,7 +105,7 @@ export class UndoChecks extends BaseObserver {
     if (rollback === undefined || (rollback.id === before?.id && rollback.stage === before.stage)) return;
     this.#world.cluster.simulation.journal.write("rollback", `${rollback.stage} ${rollback.failure ?? ""}`);
     for (const name of rollback.items.flatMap(({ keptAs }) => keptAs ?? [])) this.#keptNames.add(name);
-    if (rollback.stage === "preparing") update.usersDeployment = deploymentsOf(state, STACK).at(-1)?.number;
+    if (rollback.stage === "preparing") update.usersDeployment = newestDeploymentOf(state);
     if (rollback.stage === "stopping") update.stoppedTaskIds = new Set(state.task.keys());
     if (rollback.stage === "starting") this.#checkReturnedData(update);
     if (rollback.stage === "failed") this.#checkFailure(update, rollback, state);
@@ -178,7 +182,7 @@ export class UndoChecks extends BaseObserver {
     { id, failure }: DataRollback,
     state: State,
   ): void {
-    const hasReturnedCode = deploymentsOf(state, STACK).at(-1)?.number !== usersDeployment;
+    const hasReturnedCode = newestDeploymentOf(state) > usersDeployment;
     this.#history.findings.check(
       "U5 failed",
       stoppedTaskIds === undefined && !hasReturnedCode && !places.some((place) => this.#isExchanged(place)),
@@ -190,6 +194,10 @@ export class UndoChecks extends BaseObserver {
 export function isOf(release: Release, container: SimContainer): boolean {
   const writer = writerOf(container);
   return release.get(writer.service) === writer.release;
+}
+
+function newestDeploymentOf(state: State): number {
+  return deploymentsOf(state, STACK).at(-1)?.number ?? 0;
 }
 
 /** On a full disk, data is read live. */
