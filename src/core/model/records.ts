@@ -316,7 +316,7 @@ export type HostPort = {
 export type StartCause = "update" | "drain" | "rebalance" | "node_lost" | "engine_down";
 
 /** Why a task is stopped. `trial_ended` is for the version that loses when a canary or blue-green update ends. */
-export type StopCause = "update" | "rebalance" | "lease_expired" | "trial_ended";
+export type StopCause = "update" | "rebalance" | "lease_expired" | "trial_ended" | "service_stopped";
 
 /** Ids of generic resources, by resource name. */
 export type GenericResourceIds = Readonly<Record<string, readonly string[]>>;

@@ -41,7 +41,7 @@ import {
   planRemovedService,
 } from "./tasks/prune.ts";
 import { planRouteChecks } from "./tasks/route-checks.ts";
-import { planSlot, SERVICE_STOPPED_REASON } from "./tasks/slots.ts";
+import { planSlot } from "./tasks/slots.ts";
 import type { Step } from "./tasks/step.ts";
 import { ClusterView, type UpToDateUntil } from "./view/cluster-view.ts";
 import { type EvaluatedTask, type ServiceSnapshot, type Slot, slotOf } from "./view/service-snapshot.ts";
@@ -272,8 +272,9 @@ function stopSurplusTasks(builder: PlanBuilder, snapshot: ServiceSnapshot, { cur
   const keyOf = ({ record }: EvaluatedTask): string | number | undefined =>
     service.mode.kind === "global" ? (record.boundNodeId ?? record.nodeId) : record.slot;
   const surplusTasks = tasks.filter((task) => !(task.isCurrent ? currentKeys : oldKeys).has(keyOf(task) ?? -1));
+  const cause = service.stopped === true ? "service_stopped" : undefined;
   for (const task of surplusTasks)
-    if (task.isActive) builder.stopGracefully(task, surplusReason(builder.view, service, task));
+    if (task.isActive) builder.stopGracefully(task, surplusReason(builder.view, service, task), cause);
   pruneHistory(
     builder,
     surplusTasks.filter(({ hasEnded }) => hasEnded),
@@ -293,7 +294,7 @@ function historyLimitWhileIdle({ service: { idleReplicas, mode, version }, versi
 }
 
 function surplusReason(view: ClusterView, service: Service, { record }: EvaluatedTask): string {
-  if (service.stopped === true) return SERVICE_STOPPED_REASON;
+  if (service.stopped === true) return "its service was stopped";
   if (isRunSkipped(service)) return service.isRollback ? "its service was rolled back" : "its volumes have moved";
   if (service.idleReplicas !== undefined) return "its service is idle: it had no connections";
   if (service.mode.kind === "replicated") return `scaled to ${service.mode.replicas}`;

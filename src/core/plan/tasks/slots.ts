@@ -32,8 +32,6 @@ import { mayBePrepared, startWhenUnblocked } from "./prepared.ts";
 /** The minimum delay before a failed task is replaced. */
 const REFILL_DELAY_MS = 1_000;
 
-export const SERVICE_STOPPED_REASON = "its service was stopped";
-
 /** Plans the next steps of one slot. */
 export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot, budget: MoveBudget): void {
   const unstoppedTasks = slot.active.filter(
@@ -217,7 +215,7 @@ function refill(
  */
 function startsWithUpdate({ rollout, taskSet }: ServiceSnapshot, lastTask: EvaluatedTask | undefined): boolean {
   const isUpdating = rollout !== undefined && taskSet === undefined && !isPausedByFailure(rollout);
-  return isUpdating && lastTask?.record.desiredReason.startsWith(SERVICE_STOPPED_REASON) === true;
+  return isUpdating && lastTask?.record.stopCause === "service_stopped";
 }
 
 /** A migration never falls back to an old version, which would change the data again. Its slot may stay empty. */
