@@ -66,7 +66,8 @@ async function follow(
       if (view === undefined) continue;
       deadline.sinceMs = Infinity;
       if (view.stage !== "running" || (view.trouble !== undefined && !waitsForEnd)) return view;
-      line.show(`backing up ${stack}: ${formatBytes(view.doneBytes)} of ${formatBytes(view.totalBytes)}`);
+      const amount = `${formatBytes(view.doneBytes)} of ${formatBytes(view.totalBytes)}`;
+      line.show(`backing up ${stack}: ${view.totalBytes === 0 ? "starting" : amount}`);
     }
   } finally {
     line.show(undefined);
