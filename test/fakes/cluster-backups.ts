@@ -87,7 +87,7 @@ export class FakeClusterBackups implements ClusterBackupBackend {
         this.#apply(beginStop(rollback, worldOf, commandContext(nowMs, `at ${nowMs}`)));
       else if (rollback.stage === "swapping") {
         for (const item of rollback.items)
-          if (swapActionOf(worldOf(state), item) === "swap")
+          if (swapActionOf(worldOf(state), rollback, item) === "swap")
             this.#apply(recordItem(rollback, item, { state: "swapped", keptAs: keptNameOf(item) }));
         this.#apply(recordSwaps(rollback, worldOf, nowMs));
       }

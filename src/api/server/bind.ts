@@ -9,7 +9,7 @@ import type { Infer } from "#contract/base/infer.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { IfMatch } from "#core/commands/base/change-set.ts";
 import { truncateAuditEntry, type Command, withAudit } from "#core/commands/base/command.ts";
-import { guardDataRollbacks } from "#core/commands/stacks/data-rollback/guard.ts";
+import { guardDataRollbacks } from "#core/commands/stacks/guard-data-rollbacks.ts";
 import { recordDeployments } from "#core/commands/stacks/record-deployment.ts";
 import { otherStackError } from "#core/model/services/stack-name.ts";
 import type { MutationResult } from "../backend/backend.ts";

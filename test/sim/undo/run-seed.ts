@@ -7,9 +7,9 @@ import { commitAfterBackups } from "#api/server/update-backups.ts";
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { Command } from "#core/commands/base/command.ts";
-import { guardDataRollbacks } from "#core/commands/stacks/data-rollback/guard.ts";
 import { requestDataRollback } from "#core/commands/stacks/data-rollback/request.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { guardDataRollbacks } from "#core/commands/stacks/guard-data-rollbacks.ts";
 import { recordDeployments } from "#core/commands/stacks/record-deployment.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
 import { dataRollbackOf, isUnfinished } from "#core/facts/cluster/data-rollbacks.ts";
@@ -37,7 +37,7 @@ const UPDATES = 2;
 const FAULT_PHASE_MS = 120_000;
 const RECOVERY_DEADLINE_MS = 400_000;
 /** A user at a terminal waits this long for a backup, and then goes on without one. */
-const PATIENCE_MS = 90_000;
+const BACKUP_WAIT_MS = 90_000;
 const NIGHTLY_RUN_MS = 40_000;
 const STEP_MS = 1_000;
 const DAY_MS = 86_400_000;
@@ -196,7 +196,7 @@ class UndoRun {
   /** Repeats the request until it has an answer. A script leaves it to the coordinator when to give up the backup. */
   #deploy(release: Release): void {
     const { simulation } = this.#cluster;
-    const [isScript, skipsAtMs] = [this.#chance.happens(0.3), simulation.nowMs + PATIENCE_MS];
+    const [isScript, skipsAtMs] = [this.#chance.happens(0.3), simulation.nowMs + BACKUP_WAIT_MS];
     const command = asInApi(deployStack(this.#releases.specOf(release)));
     let [asked, unmet]: [unknown, string | undefined] = [undefined, "no coordinator answers"];
     simulation.journal.write("user", `deploy ${[...release].map((entry) => entry.join(":")).join(" ")}`);

@@ -43,7 +43,6 @@ import {
   missingStandbyWarnings,
   patternTokenWarnings,
 } from "../warnings/deploy-warnings.ts";
-import { checkCancelsDataRollback } from "./data-rollback/guard.ts";
 import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
 import { deployService, servicesWithChangedTemplate, specsOutsideStack } from "./deploy-services.ts";
 import {
@@ -58,6 +57,7 @@ import {
 } from "./deploy-volumes.ts";
 import { type DeployContext, addStep } from "./deployment.ts";
 import { finishDeployment } from "./finish-deployment.ts";
+import { checkCancelsDataRollback } from "./guard-data-rollbacks.ts";
 import { withPreviousFiles } from "./previous-files.ts";
 import { removeAtOnce } from "./remove-services.ts";
 import { removeSecrets, removeUnlistedSecrets, resolveSecrets } from "./stack-secrets.ts";

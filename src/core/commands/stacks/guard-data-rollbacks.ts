@@ -1,9 +1,9 @@
 // Refuses the changes of a stack that a rollback of its data would undo, or that would run on half-exchanged data. Pure.
 
-import { dataRollbackOf, forbidsTasks, rollingBackError } from "../../../facts/cluster/data-rollbacks.ts";
-import type { Change } from "../../../model/records.ts";
-import type { State } from "../../../model/world.ts";
-import type { Command } from "../../base/command.ts";
+import { dataRollbackOf, forbidsTasks, rollingBackError } from "../../facts/cluster/data-rollbacks.ts";
+import type { Change } from "../../model/records.ts";
+import type { State } from "../../model/world.ts";
+import type { Command } from "../base/command.ts";
 
 /** Makes a command throw `conflict` if it gives a service a new version while its stack's data is being exchanged. */
 export function guardDataRollbacks<Result>(command: Command<Result>): Command<Result> {
