@@ -150,3 +150,19 @@ test("a rollback that has kept its stack stopped for a minute is a problem, unti
   finish(model);
   expect(problemsAfter(60_000)).toEqual([]);
 });
+
+test("a node that was lost while its stack stopped gets its old data only after its tasks have ended", () => {
+  const model = updatedShop(FOLDER);
+  const rollback = () => dataRollbackOf(model.state, "shop");
+  const folder = () => rollback()?.items.find(({ kind }) => kind === "host_folder");
+  model.requestDataRollback({ include: ["/srv/files"] });
+  model.repository.workOnRollbacks();
+  model.lose(N2);
+  model.run(20_000, model.repository.workOnRollbacks);
+  expect(rollback()?.stage).toBe("swapping");
+  model.reconnect(N2);
+  model.repository.workOnRollbacks();
+  expect(folder()?.state).toBe("staged");
+  finish(model);
+  expect(folder()?.state).toBe("swapped");
+});
