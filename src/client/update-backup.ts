@@ -1,7 +1,7 @@
 // Sends a request that may have to wait for the backup of a stack. The coordinator then refuses it at first, so that no
 // connection stays silent for minutes. This follows the backup, and repeats the request.
 
-import { BACKUP_HEADER } from "#contract/base/constants.ts";
+import { BACKUP_FOLLOWED_HEADER, BACKUP_HEADER } from "#contract/base/constants.ts";
 import type { UpdateBackupView } from "#contract/services/data-rollbacks.ts";
 import { DavitError, kindOf } from "#core/base/errors.ts";
 
@@ -22,9 +22,10 @@ export async function sendAfterBackup<Result>(
   watcher: BackupWatcher | "skip" | undefined,
 ): Promise<Result> {
   const skip = { [BACKUP_HEADER]: "skip" };
+  const followed = { [BACKUP_FOLLOWED_HEADER]: "true" };
   if (watcher === "skip") return await send(skip);
   for (let round = 0; round < MAX_ROUNDS; round++) {
-    const answer = await send({ [BACKUP_HEADER]: "report" }).then(
+    const answer = await send({ [BACKUP_HEADER]: "report", ...(round > 0 && followed) }).then(
       (result) => ({ result }),
       (error: unknown) => ({ stack: pendingStackOf(error) }),
     );
@@ -37,7 +38,7 @@ export async function sendAfterBackup<Result>(
     }
     if (await watcher(stack, () => read(stack))) return await send(skip);
   }
-  return await send({});
+  return await send(followed);
 }
 
 function pendingStackOf(error: unknown): string {

@@ -17,6 +17,7 @@ export type Actor = {
   readonly person?: string | undefined;
   /** What the request wants if it needs a backup first: none, or a refusal while that runs. By default it waits. */
   readonly backup?: "skip" | "report" | undefined;
+  readonly hasFollowedBackup?: boolean;
   readonly scopes: readonly string[];
 };
 

@@ -2,6 +2,7 @@
 // for that. A client that can show progress, or ask its user, says so in a header, and repeats the request afterwards.
 
 import { confinementOfScopes } from "#auth/roles.ts";
+import { BACKUP_FOLLOWED_HEADER } from "#contract/base/constants.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { type NewCode, newCodeIn } from "#core/commands/backups/cluster/new-code.ts";
 import { type BackupAttempt, isAnswered, withUpdateBackup } from "#core/commands/backups/cluster/update-backups.ts";
@@ -23,13 +24,15 @@ export async function commitAfterBackups<Result>(
 ): Promise<MutationResult<Result>> {
   const { clusterBackups: backups } = backend;
   const givenUp = new Set<string>();
+  // An earlier backup is that of an interrupted command, and lacks the writes since.
+  const isOwn = actor.hasFollowedBackup === true;
   let found: readonly NewCode[] = [];
   let missing: NewCode | undefined;
   const guarded: Command<Result> = (state, context) => {
     const outcome = command(state, context);
     found = newCodeIn(state, outcome.changes, context);
     const isOpen = ({ stack }: NewCode): boolean =>
-      !givenUp.has(stack) && !isAnswered(backups.updateBackupOf(stack), actor.backup === "report");
+      !givenUp.has(stack) && !(isOwn && isAnswered(backups.updateBackupOf(stack), actor.backup === "report"));
     missing = actor.backup === "skip" ? undefined : found.find(isOpen);
     if (missing !== undefined) return unchanged(outcome.result);
     return found.reduce((sum, one) => {
@@ -65,7 +68,7 @@ function pendingError(stack: string): DavitError {
   return new DavitError("conflict", `${stack} is being backed up before its update`, {
     kind: "backup_pending",
     details: [{ where: stack, message: "nothing has changed yet" }],
-    hint: `follow GET /v1/stacks/${stack}/update-backup, and then repeat the request`,
+    hint: `follow GET /v1/stacks/${stack}/update-backup, and then repeat the request with the header ${BACKUP_FOLLOWED_HEADER}: true`,
   });
 }
 

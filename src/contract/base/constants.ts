@@ -199,3 +199,6 @@ export const RECORDED_ENV_LIMITS = { files: 20, variables: 500, nameChars: 100 }
  * request with the kind `backup_pending` until it is done.
  */
 export const BACKUP_HEADER = "davit-backup";
+
+/** Present if the request is repeated after its backup. Any other request does not use a backup that has ended. */
+export const BACKUP_FOLLOWED_HEADER = "davit-backup-followed";

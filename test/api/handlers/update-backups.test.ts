@@ -1,7 +1,7 @@
 // Tests through the API how a request waits for the backup before an update, and who may roll back data.
 
 import { describe, expect, test } from "vitest";
-import { BACKUP_HEADER } from "#contract/base/constants.ts";
+import { BACKUP_FOLLOWED_HEADER, BACKUP_HEADER } from "#contract/base/constants.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
 import { backedUpShop, composeStack, on, shopServices } from "#test/fakes/backed-up-cluster.ts";
 import { confinedTo } from "../confined/set-up.ts";
@@ -15,13 +15,14 @@ async function serveShop(web: Parameters<typeof backedUpShop>[0] = {}) {
   const token = await serving.tokenOf("admin");
   const shop = (version: string) => composeStack("shop", shopServices(version, web));
   /** Deploys v2 as a client that is not davit's. */
-  const put = async (backup?: string, query = "") => {
+  const put = async (backup?: string, query = "", hasFollowed = false) => {
     const response = await fetch(`${url}/v1/stacks/shop${query}`, {
       method: "PUT",
       headers: {
         authorization: `Bearer ${token}`,
         "content-type": "application/json",
         ...(backup && { [BACKUP_HEADER]: backup }),
+        ...(hasFollowed && { [BACKUP_FOLLOWED_HEADER]: "true" }),
       },
       body: JSON.stringify(shop("v2")),
     });
@@ -65,8 +66,16 @@ describe("the backup before an update", () => {
     expect(await read()).toMatchObject({ stage: "none" });
     expect(await put("report")).toMatchObject({ status: 409, kind: "backup_pending" });
     expect([await image(), backupEvents(), (await read()).stage]).toEqual(["web:v1", [], "done"]);
-    expect(await put("report")).toMatchObject({ status: 200 });
+    expect(await put("report", "", true)).toMatchObject({ status: 200 });
     expect([await image(), backupEvents()]).toEqual(["web:v2", ["stack.backed_up"]]);
+  });
+
+  test.each(["report", undefined])("a request (%s) does not use the backup of an interrupted one", async (header) => {
+    const { put, client, repository } = await serveShop();
+    await put("report");
+    expect(await client("GET /v1/stacks/{name}/update-backup", SHOP)).toMatchObject({ stage: "done" });
+    await put(header);
+    expect(repository.updates).toHaveLength(2);
   });
 
   test("with report, a request after a failed backup begins another one", async () => {
@@ -75,7 +84,7 @@ describe("the backup before an update", () => {
     await put("report");
     const view = await client("GET /v1/stacks/{name}/update-backup", SHOP);
     expect(view).toMatchObject({ stage: "failed", trouble: "the cause" });
-    expect([(await put("report")).status, repository.updates.length]).toEqual([409, 2]);
+    expect([(await put("report", "", true)).status, repository.updates.length]).toEqual([409, 2]);
   });
 
   test("an update of one service is backed up too", async () => {

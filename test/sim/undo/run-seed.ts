@@ -199,13 +199,15 @@ class UndoRun {
     const [isScript, skipsAtMs] = [this.#chance.happens(0.3), simulation.nowMs + BACKUP_WAIT_MS];
     const command = asInApi(deployStack(this.#releases.specOf(release)));
     let [asked, unmet]: [unknown, string | undefined] = [undefined, "no coordinator answers"];
+    let requests = 0;
     simulation.journal.write("user", `deploy ${[...release].map((entry) => entry.join(":")).join(" ")}`);
     this.#require("U6 update", () => {
       const { running } = this.#cluster;
       if (unmet === undefined || running === undefined || running === asked) return unmet;
       asked = running;
       const wish = simulation.nowMs < skipsAtMs ? "report" : "skip";
-      this.#commit(command, isScript ? undefined : wish).then(
+      const hasFollowedBackup = requests++ > 0 && !isScript;
+      this.#commit(command, { backup: isScript ? undefined : wish, hasFollowedBackup }).then(
         () => (unmet = undefined),
         (error: unknown) => {
           if (!(error instanceof DavitError)) this.#findings.report("broken", String(error));
@@ -217,7 +219,7 @@ class UndoRun {
   }
 
   /** Commits as the API does. Like that, the request stays with the coordinator process that has received it. */
-  #commit(command: Command<unknown>, backup: Actor["backup"]): Promise<unknown> {
+  #commit(command: Command<unknown>, wish: Pick<Actor, "backup" | "hasFollowedBackup">): Promise<unknown> {
     const { machine, running } = this.#cluster;
     const mutate = (guarded: Command<unknown>): Promise<unknown> => {
       if (machine.running !== running) return new Promise(() => {});
@@ -225,7 +227,7 @@ class UndoRun {
       return machine.command((state, context) => guarded(state, { ...context, hash: sha256 }));
     };
     const dependencies = { backend: { clusterBackups: this.#world.backend, mutate } } as unknown as ApiDependencies;
-    return commitAfterBackups(dependencies, { id: "socket", name: "socket", scopes: [], backup }, command);
+    return commitAfterBackups(dependencies, { id: "socket", name: "socket", scopes: [], ...wish }, command);
   }
 
   /** So much time passes that the run removes earlier snapshots. */
