@@ -76,6 +76,9 @@ export const requestDataRollback = endpoint("POST /v1/stacks/{name}/data-rollbac
     include: z
       .exactOptional(z.array(z.string().min(1).max(4_096)).max(256))
       .openapi({ description: "folders of hosts that go back too; for admins" }),
+    snapshot: z
+      .exactOptional(z.string().min(4).max(64))
+      .openapi({ description: "return to the backup from before an update that has this snapshot" }),
     allowNewerData: z.exactOptional(z.boolean()).openapi({ description: "go on although some data cannot go back" }),
     backup: z
       .exactOptional(z.string().max(64))

@@ -2,9 +2,11 @@
 // backup which an earlier version can read. Pure.
 
 import { optionalField } from "../base/optional-field.ts";
+import { dataRollbackOf } from "../facts/cluster/data-rollbacks.ts";
 import { specOf } from "../facts/services/current-version.ts";
 import { templateOf } from "../facts/services/tasks.ts";
 import { currentHistoryOf } from "../facts/stacks/deployment-history.ts";
+import { mayHaveNewerDataAgain } from "../facts/stacks/returned-data.ts";
 import { servicesMounting } from "../facts/volumes/volume-users.ts";
 import type { Service, Volume } from "../model/records.ts";
 import type { WrittenBy } from "../model/volumes/volume-backup.ts";
@@ -16,6 +18,13 @@ type UsedData = { readonly stack: string | undefined; readonly services: readonl
 export function writtenByOf(state: State, { stack, services }: UsedData): WrittenBy {
   const own = services.filter((one) => one.oneOffSourceId === undefined && (one.stack ?? stack) === stack);
   const deployment = stack === undefined ? undefined : currentHistoryOf(state, stack).at(-1)?.number;
+  // The data that a user has put back after a rollback is not that of the rollback's versions.
+  if (
+    stack !== undefined &&
+    dataRollbackOf(state, stack)?.deployment === deployment &&
+    mayHaveNewerDataAgain(state, stack)
+  )
+    return {};
   const images = [...new Set(own.flatMap((service) => lastImagesOf(state, service)))].sort();
   return { ...optionalField("deployment", deployment), images };
 }

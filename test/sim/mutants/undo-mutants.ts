@@ -42,7 +42,7 @@ const MUTANTS: readonly Mutant[] = [
     name: "the nightly backup removes the snapshots from before an update",
     invariant: "U6",
     in: "updateSnapshotsOf",
-    find: "...entries.flatMap(snapshotsOf),",
+    find: "...updateEntriesOf(state).flatMap(snapshotsOf),",
     replace: "",
   },
 ];

@@ -38,7 +38,7 @@ export function dataRollbackHandlers(deps: ApiDependencies): Handlers<typeof con
       };
     },
     "POST /v1/stacks/{name}/data-rollback": async ({ params: { name }, query, body, actor }) => {
-      const { include = [], allowNewerData = false, backup } = body;
+      const { include = [], snapshot, allowNewerData = false, backup } = body;
       requireStackAccess(deps, actor, "stack.rollback_data", name);
       if (include.length > 0 && !isAllowed(actor.scopes, "api:admin"))
         throw new DavitError(
@@ -53,6 +53,7 @@ export function dataRollbackHandlers(deps: ApiDependencies): Handlers<typeof con
       const command = requestDataRollback({
         stack: name,
         include,
+        snapshot,
         backupId: backup,
         allowsStaying: allowNewerData || isDryRun,
         worldOf,

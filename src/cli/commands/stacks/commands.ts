@@ -13,7 +13,7 @@ import {
   printJson,
 } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
-import { booleanFlag, repeatableFlag } from "../../base/flags.ts";
+import { booleanFlag, repeatableFlag, stringFlag } from "../../base/flags.ts";
 import { isDetached } from "../../base/poll.ts";
 import { completeStackNames, optionalRefArgument, singleRefArgument, variadicRefArgument } from "../../base/refs.ts";
 import { renderPlan } from "../../operations/deploy/render-plan.ts";
@@ -151,11 +151,17 @@ export const ROLLBACK_FLAGS = {
   ...WAIT_FLAGS,
   data: booleanFlag("also return the data to its backup from before the update; the newer data is kept"),
   include: repeatableFlag("PATH", "with --data: also return this folder of a host"),
+  snapshot: stringFlag("ID", "with --data: choose another backup from before an update"),
   dryRun: booleanFlag("show the plan, change nothing"),
 } as const;
 export type RollbackFlags = ProjectFlags &
   YesFlag &
-  WaitFlags & { readonly data: boolean; readonly include?: readonly string[]; readonly dryRun: boolean };
+  WaitFlags & {
+    readonly data: boolean;
+    readonly include?: readonly string[];
+    readonly snapshot?: string;
+    readonly dryRun: boolean;
+  };
 
 /** davit stack rollback [STACK] */
 const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
@@ -189,9 +195,12 @@ export async function rollBackStack(
   await (await import("../../operations/deploy/roll-back-data.ts")).rollBackWithData(context, name, flags);
 }
 
-export function checkRollbackFlags({ data, include }: RollbackFlags): void {
-  if (include !== undefined && !data)
-    throw new DavitError("invalid_input", "--include applies only together with --data");
+export function checkRollbackFlags({ data, include, snapshot }: RollbackFlags): void {
+  if ((include ?? snapshot) !== undefined && !data)
+    throw new DavitError(
+      "invalid_input",
+      `${include === undefined ? "--snapshot" : "--include"} applies only together with --data`,
+    );
 }
 
 type ConfigFlags = ComposeFlags & {

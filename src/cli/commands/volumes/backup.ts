@@ -106,7 +106,7 @@ export function rethrowWithFromFlagHint(command: string): (error: unknown) => ne
     // Only the names of host folders and of the volumes of images have a slash.
     if (command.includes("/"))
       throw new DavitError(error.code, error.message, {
-        hint: "a host's folder or an image's volume returns with davit init --from. For its files alone, see 'Reading a backup without davit' in davit help recovery-states",
+        hint: "a host's folder or an image's volume is not a named volume. davit cp --snapshot latest SERVICE:PATH . fetches its files, and davit rollback --data returns it to before an update",
         cause: error,
       });
     const hints = [
@@ -236,7 +236,7 @@ function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[]
   if (snapshots.length === 0)
     return printResult(
       context,
-      "there are no backups yet: make one with davit volume backup VOLUME, or look in a repository with --from PLACE",
+      "there are no backups yet: back up everything with davit backup --to REPOSITORY, or look in a repository with --from PLACE",
     );
   const nowMs = context.nowMs();
   const tableRows = snapshots.map(({ volume, id, at, bytes, isIncomplete, isBeforeSkipped, isKept, ...rest }) => [

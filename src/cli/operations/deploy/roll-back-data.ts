@@ -4,6 +4,7 @@ import type { DataRollbackPlanView, DataRollbackView } from "#contract/services/
 import type { ServiceView } from "#contract/services/services.ts";
 import { DavitError, rethrowAsTooOld } from "#core/base/errors.ts";
 import { formatUtcMinute } from "#core/base/format-time.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { quoteWord } from "#core/base/shell-word.ts";
 import { formatRoundedDuration } from "#core/facts/services/rollouts.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
@@ -17,10 +18,11 @@ import { servicesAfterChange } from "../wait/changed-services.ts";
 import { type WaitFlags, waitUnlessDetached, withExpectedVersion } from "../wait/wait.ts";
 import { renderPlan } from "./render-plan.ts";
 
-type Flags = YesFlag & WaitFlags & { readonly dryRun: boolean; readonly include?: readonly string[] };
+type Flags = YesFlag &
+  WaitFlags & { readonly dryRun: boolean; readonly include?: readonly string[]; readonly snapshot?: string };
 
 const STAGE_TEXTS = {
-  preparing: "restoring the backup beside the data; the stack still runs",
+  preparing: "restoring the backup beside the data; nothing is stopped yet",
   stopping: "stopping the stack; requests wait",
   swapping: "exchanging the data",
 } as const;
@@ -28,7 +30,7 @@ const STAGE_TEXTS = {
 export async function rollBackWithData(context: CliContext, name: string, flags: Flags): Promise<void> {
   const client = await context.client();
   printTargetCluster(context);
-  const body = { include: flags.include ?? [] };
+  const body = { include: flags.include ?? [], ...optionalField("snapshot", flags.snapshot) };
   await client("GET /v1/stacks/{name}", { name });
   const plan = await client("POST /v1/stacks/{name}/data-rollback", { name, body, dryRun: true }).catch(
     rethrowAsTooOld("the coordinator is too old to roll back data", "run davit upgrade"),
@@ -88,7 +90,7 @@ async function hasConsent(
 ): Promise<boolean> {
   if (staying.length > 0 && !context.canPrompt)
     throw new DavitError("conflict", `cannot roll back the data of ${rollback.stack}: some of it would not go back`, {
-      hint: "run the command in a terminal, which asks",
+      hint: "for a host's folder, add --include as shown above. To go on without that data, run the command in a terminal",
     });
   return (
     (yes && staying.length === 0) || (await askConfirmation(context, "Continue?", "check the plan, then add --yes"))
@@ -119,7 +121,10 @@ async function waitForServices(context: CliContext, rollback: DataRollbackView, 
   const { stack, items } = rollback;
   const services = await servicesAfterChange(context, stack, "the rollback");
   for (const line of describeKeptData(rollback, services)) printResult(context, toSingleLine(line));
-  const awaited = services.map((service) => ({ ...withExpectedVersion(service), startsNoRun: true }));
+  const awaited = services.map((service) => ({
+    ...withExpectedVersion(service),
+    startsNoRun: isJobMode(service.mode),
+  }));
   await waitUnlessDetached(context, awaited, { ...flags, needsRoutes: true, rollbackCommand: false });
   const lost = items.filter(({ isGivenUp }) => isGivenUp === true).map(({ name }) => name);
   if (lost.length > 0)
@@ -130,8 +135,10 @@ async function waitForServices(context: CliContext, rollback: DataRollbackView, 
         hint: "see davit volume ls",
       },
     );
+  const stopped = services.filter((service) => service.stopped === true).map(({ name }) => name);
+  if (stopped.length > 0) printInfo(context, `stopped services stay stopped: davit start ${stopped.join(" ")}`);
   if (!isDetached(context) && !services.every(isServerlessFunction))
-    printInfo(context, "correct the Compose file too: the next davit deploy applies it again");
+    printInfo(context, "to stay on this version, correct the Compose file too: the next davit deploy applies it again");
 }
 
 function describeKeptData({ items }: DataRollbackView, services: readonly ServiceView[]): readonly string[] {

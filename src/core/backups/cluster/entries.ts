@@ -26,15 +26,30 @@ export function entriesOf({ stacks }: Entries): readonly StackEntry[] {
 
 /** Data may have changed its stack, so all entries are searched. */
 export function findSaved(backup: Entries, data: DataName): (SavedData & Pick<StackEntry, "atMs">) | undefined {
-  return entriesOf(backup)
+  return newestIn(entriesOf(backup), data);
+}
+
+function newestIn(entries: readonly StackEntry[], data: DataName): ReturnType<typeof findSaved> {
+  return entries
     .flatMap(({ atMs, data: saved }) => saved.filter((one) => isSameData(one, data)).map((one) => ({ ...one, atMs })))
     .sort((a, b) => a.atMs - b.atMs)
     .at(-1);
 }
 
-/** Returns the last backup of a volume that the cluster's backups have. */
+/** Returns the backups from before updates that the present repository has. */
+export function updateEntriesOf(state: State): readonly StackEntry[] {
+  const { repository, ofRemovedStacks = [] } = clusterBackupOf(state) ?? {};
+  const backups = [...state.deployment.values()].flatMap((deployment) => deployment.backups ?? []);
+  return [...backups.filter((one) => one.repository === repository), ...ofRemovedStacks].flatMap(
+    ({ entry }) => entry ?? [],
+  );
+}
+
+/** Returns the last backup of a volume that the cluster's backups have, also if it is one from before an update. */
 export function savedVolumeOf(state: State, name: string): ReturnType<typeof findSaved> {
-  const saved = findSaved(clusterBackupOf(state) ?? { stacks: [] }, { kind: "volume", name, node: "" });
+  const backup = clusterBackupOf(state);
+  const saved =
+    backup && newestIn([...entriesOf(backup), ...updateEntriesOf(state)], { kind: "volume", name, node: "" });
   return saved?.snapshot === undefined ? undefined : saved;
 }
 

@@ -1,7 +1,9 @@
 // Adds the record of a deployment to a command that changes the versions or the services of a stack. Pure.
 
 import { optionalField } from "../../base/optional-field.ts";
-import { deploymentsOf, servicesOfStack } from "../../facts/cluster/deployments.ts";
+import { deploymentsOf, type History, servicesOfStack } from "../../facts/cluster/deployments.ts";
+import { updateBackupsOf } from "../../facts/cluster/update-backups.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import {
   currentHistoryOf,
   type DeploymentDetails,
@@ -13,7 +15,7 @@ import {
 import { withLastRecords } from "../../facts/stacks/returning-service.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import type { Change } from "../../model/records.ts";
-import type { State } from "../../model/world.ts";
+import { findCluster, type State } from "../../model/world.ts";
 import type { Command, CommandContext } from "../base/command.ts";
 
 /** Records what a command does to stacks, unless it has done so itself. */
@@ -21,11 +23,30 @@ export function recordDeployments<Result>(command: Command<Result>): Command<Res
   return (before, context) => {
     const outcome = command(before, context);
     const stacks = new Set(outcome.changes.flatMap((change) => changedStackOf(before, change) ?? []));
-    if (stacks.size === 0 || outcome.changes.some(({ kind }) => kind === "deployment")) return outcome;
+    if (stacks.size === 0) return outcome;
     const after = stateAfter(before, outcome.changes);
-    const changes = [...stacks].flatMap((stack) => deploymentChanges(before, after, stack, context));
-    return { ...outcome, changes: [...outcome.changes, ...changes] };
+    const changes = outcome.changes.some(({ kind }) => kind === "deployment")
+      ? []
+      : [...stacks].flatMap((stack) => deploymentChanges(before, after, stack, context));
+    const removed = [...stacks].filter((stack) => servicesOfStack(after, stack).length === 0);
+    const kept = keepBackups(
+      after,
+      removed.flatMap((stack) => deploymentsOf(before, stack)),
+      context.nowMs,
+    );
+    return { ...outcome, changes: [...outcome.changes, ...changes, ...kept] };
   };
+}
+
+/** A removed stack loses its deployments, but its data stays, and so do the backups from before its updates. */
+function keepBackups(state: State, removed: History, removedAtMs: number): readonly Change[] {
+  const backup = findCluster(state)?.backup;
+  const added = updateBackupsOf(removed).flatMap(({ deployment: { stack }, entry, repository }) =>
+    entry !== undefined && repository === backup?.repository ? { stack, removedAtMs, entry } : [],
+  );
+  if (backup === undefined || added.length === 0) return [];
+  const ofRemovedStacks = [...(backup.ofRemovedStacks ?? []), ...added];
+  return [putCluster({ ...clusterOf(state), backup: { ...backup, ofRemovedStacks } })];
 }
 
 function changedStackOf(before: State, change: Change): string | undefined {

@@ -7,7 +7,7 @@ import { findCluster, type State } from "../../model/world.ts";
 import { deploymentsOf, deploymentToUndo, type History } from "./deployments.ts";
 
 const KEPT_COUNT = 3;
-const KEPT_MS = 7 * 86_400_000;
+export const KEPT_MS = 7 * 86_400_000;
 
 /** `deployment` has written the data. */
 export type PlacedBackup = UpdateBackup & { readonly deployment: Deployment };

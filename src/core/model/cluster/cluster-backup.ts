@@ -87,6 +87,12 @@ export type ClusterBackup = RepositorySettings & {
   /** When all stored data was last read, or else when the repository was set. */
   readonly verification: { readonly atMs: number; readonly isDone?: true; readonly failure?: string };
   readonly stacks: readonly StackBackup[];
+  /** The backups from before updates whose deployments were removed with their stack. */
+  readonly ofRemovedStacks?: readonly {
+    readonly stack: string;
+    readonly removedAtMs: number;
+    readonly entry: StackEntry;
+  }[];
   readonly images: readonly SavedImage[];
 };
 

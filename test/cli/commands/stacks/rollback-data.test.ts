@@ -4,8 +4,11 @@ import { describe, expect, test } from "vitest";
 import { EXIT } from "#cli/base/exit-codes.ts";
 import { backupOption } from "#cli/operations/deploy/update-backup.ts";
 import type { UpdateBackupView } from "#contract/services/data-rollbacks.ts";
+import { volumeWrittenBy } from "#core/backups/written-by.ts";
+import { expireUpdateBackups, updateSnapshotsOf } from "#core/commands/backups/cluster/update-backups.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
 import { dataRollbackOf } from "#core/facts/cluster/data-rollbacks.ts";
+import { volumeByName } from "#core/model/world.ts";
 import { serve } from "#test/api/serving.ts";
 import { Harness, type HarnessOptions } from "#test/cli/harness.ts";
 import { localFolder } from "#test/cli/local-project.ts";
@@ -52,7 +55,7 @@ async function setUp(servicesOf: Services = shopServices) {
   release("v2");
   const image = async () => (await client("GET /v1/services/{ref}", { ref: "shop_web" })).spec.template.container.image;
   const stage = () => dataRollbackOf(model.state, "shop")?.stage;
-  return { model, repository: model.repository, client, davit, image, stage, write };
+  return { model, repository: model.repository, client, davit, image, stage, write, release };
 }
 
 async function setUpUpdated(servicesOf?: Services) {
@@ -132,6 +135,8 @@ describe("davit rollback --data", () => {
     ["the answer no", "rollback --data", { answers: ["n"] }, EXIT.failed, "nothing was changed"],
     ["a script without --yes", "rollback --data", {}, EXIT.usage, "--yes"],
     ["the name of one service", `${UNDO} web`, {}, EXIT.usage, "only to a whole stack"],
+    ["--snapshot without --data", "rollback --snapshot abcd", {}, EXIT.usage, "only together with --data"],
+    ["an unknown snapshot", `${UNDO} --snapshot ffffffff`, {}, EXIT.conflict, "ffffffff is not part of a backup"],
     ["--include without --data", "rollback --include /srv", {}, EXIT.usage, "only together with --data"],
   ] as const)("%s changes nothing", async (_, line, options, code, text) => {
     const { davit, image, stage } = await setUpUpdated();
@@ -183,6 +188,81 @@ describe("davit rollback --data", () => {
     expect(seedTasks()).toEqual(before);
     expect([...model.state.service.values()].filter(({ stopped }) => stopped)).toEqual([]);
     expect((await davit(`${UNDO} --dry-run`)).said).toContain("shop returns to deployment 1,");
+  });
+});
+
+describe("after other steps", () => {
+  const adviceIn = (said: string) => /add (--snapshot \w+)/.exec(said)?.[1] ?? expect.fail(said);
+
+  test("a rollback whose earlier version does not start fails, also when it is repeated", async () => {
+    const { davit, model } = await setUpUpdated();
+    model.broken.add("web:v1");
+    expect([(await davit(UNDO)).code, (await davit(UNDO)).code]).toEqual([EXIT.notConverged, EXIT.notConverged]);
+  });
+
+  test("if the newer data is back under the earlier version, it names no writer, and goes back again", async () => {
+    const { davit, model, release } = await setUpUpdated();
+    const [, way = ""] = /to return to the newer data.*?run: (.*)/.exec((await davit(UNDO)).said) ?? [];
+    const writer = () => volumeWrittenBy(model.state, volumeByName(model.state, "shop_db") ?? expect.fail("no volume"));
+    expect(writer()).toEqual({ deployment: 3, images: ["db:v1"] });
+    release("v1");
+    for (const command of way.split(" && ")) expect((await davit(command.replace("davit ", ""))).code).toBe(0);
+    expect(writer()).toEqual({});
+    expect(await davit(UNDO)).toMatchObject({ code: 0, said: expect.stringContaining("shop returns to deployment 1") });
+    expect((await davit(UNDO)).said).toContain("has already returned");
+  });
+
+  test("a folder that was left out goes back with a second rollback, but not while the first one runs", async () => {
+    const { davit, model } = await setUpUpdated((version) => shopServices(version, FOLDER));
+    model.requestDataRollback({ allowsStaying: true });
+    expect((await davit(`${UNDO} --include /srv/files`)).said).toContain("cannot begin another rollback");
+    expect((await davit(`${UNDO} --include /srv/files`)).said).toContain("put /srv/files.replaced-");
+    expect((await davit(`${UNDO} --include /srv/files`)).said).toContain("has already returned");
+  });
+
+  test("the plan offers the backup before a later attempt, and --snapshot returns to that", async () => {
+    const { davit, model, image } = await setUp();
+    model.broken.add("web:v2");
+    await davit("deploy");
+    model.broken.clear();
+    await davit("deploy");
+    const { said } = await davit(`${UNDO} --dry-run`);
+    expect(said).toContain("shop returns to deployment 1,");
+    const line = `${UNDO} ${adviceIn(said)}`;
+    expect(await davit(line)).toMatchObject({ code: 0, said: expect.stringContaining("returns to deployment 2,") });
+    expect([await image(), (await davit(line)).said]).toEqual(["web:v1", expect.stringContaining("already returned")]);
+  });
+
+  test("if the first attempt had no backup, the refusal names that of a later one", async () => {
+    const { davit, image } = await setUp();
+    for (const line of ["deploy --no-backup", "rollback", "deploy"]) await davit(line);
+    const { code, said } = await davit(UNDO);
+    expect([code, (await davit(`${UNDO} ${adviceIn(said)}`)).code, await image()]).toEqual([
+      EXIT.conflict,
+      0,
+      "web:v1",
+    ]);
+  });
+
+  test("the backups of a removed stack stay for a week, and a restore takes the newest", async () => {
+    const { davit, model, release, client } = await setUpUpdated();
+    const snapshots = updateSnapshotsOf(model.state);
+    const newest = async () => (await client("GET /v1/volumes/{ref}", { ref: "shop_db" })).backup?.snapshot;
+    const afterDays = (days: number) => {
+      model.apply(expireUpdateBackups(model.nowMs + days * 86_400_000));
+      return updateSnapshotsOf(model.state);
+    };
+    expect([await newest()]).toEqual(snapshots);
+    release("v1");
+    for (const line of ["down", "deploy"]) expect((await davit(line)).code).toBe(0);
+    expect((await davit(UNDO)).said).toContain("it was removed since its last update");
+    expect([[await newest()], afterDays(6), afterDays(7)]).toEqual([snapshots, snapshots, []]);
+  });
+
+  test("a stopped stack stays stopped, and the command says how to start it", async () => {
+    const { davit } = await setUpUpdated();
+    await davit("stop");
+    expect(await davit(UNDO)).toMatchObject({ code: 0, said: expect.stringContaining("davit start shop_db shop_web") });
   });
 });
 

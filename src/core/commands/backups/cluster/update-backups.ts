@@ -1,7 +1,7 @@
 // Records the backup before an update in the commit of that update, with the deployment that has written the data. So a
 // record always means that new code has followed it. Pure.
 
-import { clusterBackupOf, snapshotsOf } from "../../../backups/cluster/entries.ts";
+import { clusterBackupOf, snapshotsOf, updateEntriesOf } from "../../../backups/cluster/entries.ts";
 import { deepEqual } from "../../../base/canonical.ts";
 import { dataRollbackOf, dataRollbacksOf, isUnfinished } from "../../../facts/cluster/data-rollbacks.ts";
 import {
@@ -10,14 +10,20 @@ import {
   type History,
   servicesOfStack,
 } from "../../../facts/cluster/deployments.ts";
-import { backupToReturnTo, keptUpdateBackups, updateBackupsOf } from "../../../facts/cluster/update-backups.ts";
+import {
+  backupToReturnTo,
+  KEPT_MS,
+  keptUpdateBackups,
+  updateBackupsOf,
+} from "../../../facts/cluster/update-backups.ts";
+import { clusterOf, putCluster } from "../../../facts/nodes/nodes.ts";
 import { isInProgress } from "../../../facts/services/rollouts.ts";
 import { currentHistoryOf, historyChanges } from "../../../facts/stacks/deployment-history.ts";
-import { pinOf } from "../../../facts/volumes/copies.ts";
-import { volumeExists } from "../../../facts/volumes/removed-volumes.ts";
+import { mayHaveNewerDataAgain } from "../../../facts/stacks/returned-data.ts";
 import type { StackEntry } from "../../../model/cluster/cluster-backup.ts";
 import type { DeployedService, UpdateBackup } from "../../../model/deployment.ts";
 import { stateAfter } from "../../../model/draft-state.ts";
+import type { Change } from "../../../model/records.ts";
 import type { State } from "../../../model/world.ts";
 import { type CommandContext, type CommandOutcome, eventOf, outcomeOf, type Update } from "../../base/command.ts";
 import { isSameCode, type NewCode } from "./new-code.ts";
@@ -34,7 +40,7 @@ export type BackupAttempt = {
   readonly entry?: StackEntry | undefined;
 };
 
-/** An older result is from a command that was interrupted, and lacks the writes since. */
+/** An older result lacks too many writes, for example after its client has slept. */
 const FRESH_MS = 30_000;
 
 /** For so long after an automatic rollback, other code counts as a correction of the version that has failed. */
@@ -118,19 +124,6 @@ function isUnproven(state: State, deployments: History, nowMs: number): boolean 
   return !services.every(isBack) && !deployments.slice(1).some((one) => one.outcome === "succeeded");
 }
 
-/**
- * Whether a user may have put back the data that a rollback has set aside. The earlier version has not written that data,
- * so its backup is none to return to. davit does not see what happens to a host's folder while the stack is stopped.
- */
-function mayHaveNewerDataAgain(state: State, stack: string): boolean {
-  const isStopped = servicesOfStack(state, stack).some(({ stopped }) => stopped === true);
-  return (dataRollbackOf(state, stack)?.items ?? []).some(({ id, volumeId, keptAs = "" }) =>
-    volumeId === undefined
-      ? isStopped
-      : !volumeExists(state, keptAs) && pinOf(state, volumeId).lineage?.generation !== id,
-  );
-}
-
 /** Enough for many attempts at one update of a large stack. */
 const MAX_CODE_IDS = 200;
 
@@ -153,19 +146,25 @@ function withoutExpired(history: History, nowMs: number): History {
 
 export function expireUpdateBackups(nowMs: number): Update {
   return (state) =>
-    outcomeOf(
-      undefined,
-      [...deploymentsByStack(state)].flatMap(([stack, history]) =>
+    outcomeOf(undefined, [
+      ...[...deploymentsByStack(state)].flatMap(([stack, history]) =>
         dataRollbackOf(state, stack)?.stage === "preparing"
           ? []
           : historyChanges(history, withoutExpired(history, nowMs)),
       ),
-    );
+      ...expireOfRemovedStacks(state, nowMs),
+    ]);
+}
+
+function expireOfRemovedStacks(state: State, nowMs: number): readonly Change[] {
+  const backup = clusterBackupOf(state);
+  const ofRemovedStacks = backup?.ofRemovedStacks?.filter(({ removedAtMs }) => nowMs - removedAtMs < KEPT_MS) ?? [];
+  if (backup === undefined || ofRemovedStacks.length === (backup.ofRemovedStacks?.length ?? 0)) return [];
+  return [putCluster({ ...clusterOf(state), backup: { ...backup, ofRemovedStacks } })];
 }
 
 /** Returns the snapshots that the removal of old backups must spare, although no index names them. */
 export function updateSnapshotsOf(state: State): readonly string[] {
-  const entries = updateBackupsOf([...state.deployment.values()]).flatMap(({ entry }) => entry ?? []);
   const items = dataRollbacksOf(state).flatMap((one) => (isUnfinished(one) ? one.items : []));
-  return [...entries.flatMap(snapshotsOf), ...items.map(({ snapshot }) => snapshot)];
+  return [...updateEntriesOf(state).flatMap(snapshotsOf), ...items.map(({ snapshot }) => snapshot)];
 }

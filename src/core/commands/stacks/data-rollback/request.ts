@@ -1,16 +1,13 @@
 // Defines the command that requests a rollback of a stack with its data. It only checks and records the request:
 // nothing stops until the backup has arrived. Pure.
 
-import { clusterBackupOf } from "../../../backups/cluster/entries.ts";
 import { DavitError } from "../../../base/errors.ts";
 import { formatUtcMinute } from "../../../base/format-time.ts";
 import { asId } from "../../../base/ids.ts";
 import { optionalField } from "../../../base/optional-field.ts";
-import { dataRollbackOf, isUnfinished } from "../../../facts/cluster/data-rollbacks.ts";
-import { backupToReturnTo, type PlacedBackup, updateBackupsOf } from "../../../facts/cluster/update-backups.ts";
 import { currentHistoryOf } from "../../../facts/stacks/deployment-history.ts";
 import { plainPath } from "../../../facts/volumes/local-data.ts";
-import type { ClusterBackup, StackEntry } from "../../../model/cluster/cluster-backup.ts";
+import type { StackEntry } from "../../../model/cluster/cluster-backup.ts";
 import type { DataRollback } from "../../../model/cluster/data-rollback.ts";
 import { stateAfter } from "../../../model/draft-state.ts";
 import type { State, World } from "../../../model/world.ts";
@@ -18,12 +15,11 @@ import { type Command, eventOf, outcomeOf, unchanged } from "../../base/command.
 import { REPLACED_ID_CHARS } from "../../volumes/replaced-data.ts";
 import type { DeployResult } from "../deploy-stack.ts";
 import { returnWithData } from "../rollback-stack.ts";
+import { type BackupWish, chooseBackup, findSameRollback, refusal } from "./choose-backup.ts";
 import { chooseData, type ChosenData } from "./choose-data.ts";
 import { findObstacle, putRollback } from "./stages.ts";
 
-export type DataRollbackRequest = {
-  readonly stack: string;
-  readonly include: readonly string[];
+export type DataRollbackRequest = BackupWish & {
   /** The backup of the plan to which the user has agreed. */
   readonly backupId?: string | undefined;
   /** Set if the user has agreed that some data stays as it is, or only asks for the plan. */
@@ -42,13 +38,15 @@ export function requestDataRollback(request: DataRollbackRequest): Command<DataR
   return (state, context) => {
     const { stack, worldOf } = request;
     const history = currentHistoryOf(state, stack);
-    const [earlier, newest] = [dataRollbackOf(state, stack), history.at(-1)];
+    const newest = history.at(-1);
     if (newest === undefined)
       throw new DavitError("not_found", `there is no stack '${stack}'`, { hint: "list the stacks: davit stack ls" });
-    const isDone = earlier?.stage === "done" && earlier.deployment === newest.number && !backupToReturnTo(history);
-    if (earlier !== undefined && (isUnfinished(earlier) || isDone))
-      return unchanged({ rollback: earlier, steps: [], warnings: [], staying: [], isRepeated: true });
-    const { id: backupId, entry, deployment, setting } = requireBackup(state, request);
+    const same = findSameRollback(state, history, request);
+    if (same !== undefined)
+      return unchanged({ rollback: same, steps: [], warnings: [], staying: [], isRepeated: true });
+    const { id: backupId, entry, deployment, setting, ...backup } = chooseBackup(state, history, request);
+    if ((request.backupId ?? backupId) !== backupId)
+      throw refusal(stack, "it was updated since the plan was made", "run the command again");
     const code = returnWithData(state, context, deployment);
     const choice = { stack, entry, setting, include: checkedFolders(request, entry) };
     const data = chooseData(stateAfter(state, code.changes), choice);
@@ -72,31 +70,13 @@ export function requestDataRollback(request: DataRollbackRequest): Command<DataR
     if (obstacle !== undefined)
       throw refusal(stack, obstacle.reason, "nothing was changed. See davit status, and then try again");
     const message = `${stack} returns to deployment ${deployment.number}, and its data to ${formatUtcMinute(entry.atMs)}`;
-    const warnings = [...code.result.warnings, ...data.warnings];
+    const warnings = [...code.result.warnings, ...data.warnings, ...backup.warnings];
     return outcomeOf(
       { rollback, steps: code.result.steps, warnings, staying: data.staying, isRepeated: false },
       [putRollback(state, rollback)],
       [eventOf("stack.data_rollback_requested", { id: stack, name: stack }, message)],
     );
   };
-}
-
-function refusal(stack: string, reason: string, hint?: string): DavitError {
-  const otherWays = `davit stack rollback ${stack} returns only the code, and davit volume snapshots VOLUME lists the backups that davit volume restore can take`;
-  return new DavitError("conflict", `cannot roll back the data of ${stack}: ${reason}`, { hint: hint ?? otherWays });
-}
-
-function requireBackup(
-  state: State,
-  { stack, backupId }: DataRollbackRequest,
-): PlacedBackup & { readonly entry: StackEntry; readonly setting: ClusterBackup } {
-  const [setting, backup] = [clusterBackupOf(state), backupToReturnTo(currentHistoryOf(state, stack))];
-  if (setting === undefined) throw refusal(stack, "only a cluster with davit backup --to has backups before updates");
-  if (backup?.entry === undefined || backup.repository !== setting.repository)
-    throw refusal(stack, missingBackupReason(state, stack));
-  if ((backupId ?? backup.id) !== backup.id)
-    throw refusal(stack, "it was updated since the plan was made", "run the command again");
-  return { ...backup, entry: backup.entry, setting };
 }
 
 function checkedFolders({ stack, include }: DataRollbackRequest, { data }: StackEntry): readonly string[] {
@@ -120,14 +100,4 @@ function checkStaying({ stack, allowsStaying }: DataRollbackRequest, { items, st
       `some would keep its newer writes: ${staying.join("; ")}`,
       "to accept that, run the command in a terminal (API: allowNewerData)",
     );
-}
-
-function missingBackupReason(state: State, stack: string): string {
-  const history = currentHistoryOf(state, stack);
-  const backup = backupToReturnTo(history);
-  if (updateBackupsOf(history).at(-1)?.isUndone === true) return "its data has gone back since its last update";
-  if (backup === undefined) return "it has no backup from before an update. Such a backup stays for a week";
-  return backup.entry === undefined
-    ? `it was not backed up before its update of ${formatUtcMinute(backup.atMs)}`
-    : `the backup from before its update is in ${backup.repository}, which is no longer the cluster's repository`;
 }

@@ -7,7 +7,7 @@ import { optionalField } from "../../../base/optional-field.ts";
 import { dataRollbackOf, dataRollbacksOf, forbidsTasks, isUnfinished } from "../../../facts/cluster/data-rollbacks.ts";
 import { deploymentsOf, servicesOfStack } from "../../../facts/cluster/deployments.ts";
 import { describeItem } from "../../../facts/cluster/rebuild.ts";
-import { backupToReturnTo, type PlacedBackup } from "../../../facts/cluster/update-backups.ts";
+import { type PlacedBackup, updateBackupsOf } from "../../../facts/cluster/update-backups.ts";
 import { clusterOf, isStoredAsLost, putCluster } from "../../../facts/nodes/nodes.ts";
 import { MAX_ROLLBACK_WAIT_MS } from "../../../facts/services/dependencies.ts";
 import { hasReleasedResources, isCompleted, taskName } from "../../../facts/services/tasks.ts";
@@ -107,8 +107,7 @@ export function isGivenUp(state: State, { nodeId, volumeId }: RollbackItem): boo
 }
 
 function backupOf(state: State, { stack, backupId }: DataRollback): PlacedBackup | undefined {
-  const backup = backupToReturnTo(deploymentsOf(state, stack));
-  return backup?.id === backupId ? backup : undefined;
+  return updateBackupsOf(deploymentsOf(state, stack)).find(({ id }) => id === backupId);
 }
 
 /** Returns the images that the nodes must have before anything stops. */
