@@ -146,3 +146,51 @@ test("`run` with another image backs up first, and what it did can be undone", a
     expect((await site.read()).rows).not.toContain(0);
   });
 });
+
+test("an undo works again after the newer data was put back under the earlier version", async () => {
+  const site = await start("again");
+  await site.updateWithBackup();
+  const output = await site.succeed(UNDO);
+  site.application.writeProject(site, 1);
+  await site.succeed(/^to return to the newer data, run: (.*)$/m.exec(output)?.[1] ?? expect.fail(output));
+  expect(await site.read()).toMatchObject({ version: 1, rows: [] });
+  await site.succeed(UNDO);
+  expect((await site.read()).rows).toContain(0);
+});
+
+test("--snapshot returns to the backup before a later attempt, with the writes in between", async () => {
+  const site = await start("later");
+  await site.updateWithBackup();
+  await site.succeed("davit rollback");
+  await site.application.write(site, 1);
+  await site.updateWithBackup();
+  const plan = await site.succeed(`${UNDO} --dry-run`);
+  await site.succeed(`${UNDO} ${/--snapshot \w+/.exec(plan)?.[0] ?? expect.fail(plan)}`);
+  expect(await site.read()).toMatchObject({ version: 1, rows: [1] });
+});
+
+test("the backup before an update outlasts `down` and the nightly run", async () => {
+  const site = await start("removed");
+  await site.updateWithBackup();
+  site.application.writeProject(site, 1);
+  await site.succeed("davit down && davit backup && davit deploy");
+  const [before, nightly] = await cluster.coordinator.get<readonly { id: string }[]>(
+    "/v1/volumes/removed_data/snapshots",
+  );
+  expect(nightly).toBeDefined();
+  await site.succeed(`davit volume restore removed_data --snapshot ${before?.id} --yes`);
+  await waitUntil("the rows are back", 60_000, async () => (await site.read().catch(() => undefined))?.rows[0] === 0);
+});
+
+test("a restore of the newest backup takes the one before an update", async () => {
+  const site = await start("newest");
+  await site.succeed("davit backup");
+  await site.application.write(site, 10);
+  await site.updateWithBackup();
+  await site.succeed("davit rollback && davit volume restore newest_data --yes");
+  await waitUntil(
+    "the rows are back",
+    60_000,
+    async () => (await site.read().catch(() => undefined))?.rows.length === 11,
+  );
+});
