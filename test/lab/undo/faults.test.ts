@@ -1,7 +1,7 @@
-// Kills the coordinator or an agent at each stage of an undo, and at random times. The application has data on two
+// Kills the coordinator or an agent in the backup, at each stage of an undo, and at random times. The data is on two
 // nodes. Its tasks report the versions of their code and data 20 times a second, which shows any mixture.
 
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { type Cluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { notes } from "./applications.ts";
@@ -88,5 +88,31 @@ test.each(VICTIMS)(
       console.log(`killing ${victim} after ${delayMs} ms, in the stage ${(await site.undoState()).stage}`);
       await kill(victim);
     }),
+  TIMEOUT_MS,
+);
+
+test.each(VICTIMS.map((victim, at) => [victim, `killed${at}`]))(
+  "if %s is killed during the backup, the update can be undone, or has warned that it cannot",
+  async (victim, name) => {
+    const own = await Deployment.start(cluster, name, notes({ hasFiles: true }));
+    onTestFinished(() => own.remove());
+    own.application.writeProject(own, 2);
+    const first = own.type("davit deploy");
+    await waitUntil("the backup runs", 60_000, async () => {
+      const { stage } = await cluster.coordinator.get<{ stage: string }>(`/v1/stacks/${name}/update-backup`);
+      return stage === "running";
+    });
+    await kill(victim);
+    const ended = await first;
+    await cluster.coordinator.untilConnected();
+    const output = ended.output + (ended.exitCode === 0 ? "" : await own.succeed("davit deploy"));
+    await own.application.untilDamaged(own);
+    const undo = await own.type(UNDO);
+    const { version, rows, files } = await own.read();
+    const result = { hasFailed: undo.exitCode !== 0, version, rows: rows.length, files: files.length };
+    const undone = { hasFailed: false, version: 1, rows: 10, files: 10 };
+    const refused = { hasFailed: true, version: 2, rows: 0, files: 0 };
+    expect(result, undo.output).toEqual(output.includes("is not backed up") ? refused : undone);
+  },
   TIMEOUT_MS,
 );
