@@ -188,9 +188,6 @@ test("a restore of the newest backup takes the one before an update", async () =
   await site.application.write(site, 10);
   await site.updateWithBackup();
   await site.succeed("davit rollback && davit volume restore newest_data --yes");
-  await waitUntil(
-    "the rows are back",
-    60_000,
-    async () => (await site.read().catch(() => undefined))?.rows.length === 11,
-  );
+  await waitUntil("the site answers", 60_000, () => site.read().then(Boolean, () => false));
+  expect((await site.read()).rows).toHaveLength(11);
 });
