@@ -7,6 +7,7 @@ import { localDataOf } from "../../facts/volumes/local-data.ts";
 import type { ServiceVersion } from "../../model/records.ts";
 import type { PauseCause, Rollout } from "../../model/services/rollout.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
+import { hasData } from "../view/has-data.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts";
 
 export type FailureResponse =
@@ -100,14 +101,6 @@ function mayHaveRun({ status }: EvaluatedTask): boolean {
   const { state, startedAtMs, exitCode, dataCheck, failureCause } = status;
   const hasExited = failureCause === "exit" || failureCause === "health_check" || failureCause === "external_stop";
   return isUp(state) || hasExited || (startedAtMs ?? exitCode ?? dataCheck) !== undefined;
-}
-
-function hasData(view: ClusterView, { template, record, status }: EvaluatedTask): boolean {
-  const imagePaths = Object.keys(status?.imageVolumes ?? record.imageVolumes ?? {});
-  return localDataOf(template?.container ?? { mounts: [] }, imagePaths).some(
-    ({ kind, source }) =>
-      kind !== "volume" || !view.isConfiguration(source) || status?.dataCheck?.changedPath !== undefined,
-  );
 }
 
 /** Code can be in any file or folder that a deployment sends. With other volumes, new writes would stay behind. */

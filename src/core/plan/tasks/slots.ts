@@ -19,6 +19,7 @@ import type { Rollout } from "../../model/services/rollout.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
 import { chosenOrderOf } from "../../model/services/update-policy.ts";
 import { type ClusterView, ENGINE_RESTART_MS } from "../view/cluster-view.ts";
+import { hasData } from "../view/has-data.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
 import type { Wait } from "../view/wait.ts";
 import { reasonToRetryElsewhere } from "./create-failures.ts";
@@ -184,7 +185,7 @@ function refill(
   const lastEndedTask = ended.at(-1);
   const predecessor = lostTask ?? lastEndedTask;
   const lastTask = lostTask ?? terminating.at(-1) ?? lastEndedTask;
-  const version = startsWithUpdate(snapshot, lastTask)
+  const version = startsWithUpdate(view, snapshot, lastTask)
     ? snapshot.service.version
     : versionToRefill(view, snapshot, predecessor);
   if (version === undefined) return;
@@ -210,12 +211,17 @@ function refill(
 }
 
 /**
- * Whether a stopped service starts during an update. Its old version serves nobody, and its user may have changed the data
- * for the new one.
+ * Whether a stopped service that uses data starts during an update. Its user may have changed the data for the new
+ * version. Any other service starts its old version first, which serves if the update fails.
  */
-function startsWithUpdate({ rollout, taskSet }: ServiceSnapshot, lastTask: EvaluatedTask | undefined): boolean {
+function startsWithUpdate(
+  view: ClusterView,
+  { rollout, taskSet, version }: ServiceSnapshot,
+  lastTask: EvaluatedTask | undefined,
+): boolean {
   const isUpdating = rollout !== undefined && taskSet === undefined && !isPausedByFailure(rollout);
-  return isUpdating && lastTask?.record.stopCause === "service_stopped";
+  if (!isUpdating || lastTask?.record.stopCause !== "service_stopped") return false;
+  return hasData(view, lastTask) || view.canReachOtherData(version);
 }
 
 /** A migration never falls back to an old version, which would change the data again. Its slot may stay empty. */

@@ -55,15 +55,25 @@ test("a service that was stopped and rolled back does not start its rejected ver
   world.run(20_000, () => expect(world.live(world.idOf("app"))).toMatchObject([{ specVersion: 3 }]));
 });
 
-test.each([0, 20_000])("a service that was stopped %i ms before an update does not start its old version", (ms) => {
-  const world = withStable("web:1");
+test.each([0, 20_000])("a service with data that was stopped %i ms ago does not start its old version", (ms) => {
+  const world = new StackModel();
+  const stackOf = (image: string) => [serviceOf("shop", "app", { image, replicas: 1, volume: "shop_data" })];
+  world.deployStack(stackOf("web:1"));
   const { id } = world.live(world.idOf("app"))[0] ?? {};
   world.command(stopService({ ref }), 0);
   world.run(ms + 1_000);
-  world.deployStack([serviceOf("shop", "app", { image: "web:2", replicas: 1 })], 0);
+  world.deployStack(stackOf("web:2"), 0);
   const newTasks = () => world.live(world.idOf("app")).filter((task) => task.id !== id);
   world.run(20_000, () => expect(newTasks().filter(({ specVersion }) => specVersion === 1)).toEqual([]));
   expect(world.images("app")).toEqual(["web:2"]);
+});
+
+test("a stopped service without data runs its old version if its update pauses", () => {
+  const world = withStable("web:1");
+  world.command(stopService({ ref }));
+  world.missing.add("web:2");
+  world.deployStack([serviceOf("shop", "app", { image: "web:2", replicas: 1 })]);
+  expect(world.running(world.idOf("app"))).toMatchObject([{ specVersion: 1 }]);
 });
 
 test("a version is no longer rejected once a user has returned to it", () => {
