@@ -194,7 +194,7 @@ test("after a power cut of the coordinator's host the site answers, and the host
   await lab.start("n1");
   await untilNoProblems();
   await follow("hostIsBack");
-  expect(await lab.containers("n1", "davit.stack=shop")).not.toEqual([]);
+  await waitUntil("n1 runs a task", WAIT_MS, async () => (await lab.containers("n1", "davit.stack=shop")).length > 0);
 });
 
 test("a fresh host replaces the coordinator's, and the reader's machine learns the new standby's address", async () => {
