@@ -15,15 +15,23 @@ export function hasReturnedData(state: State, { stage, items }: DataRollback): b
   );
 }
 
+/** Whether a user has put back a volume that the rollback had set aside. */
+export function hasNewerVolumeAgain(state: State, { items }: DataRollback): boolean {
+  return items.some(
+    ({ id, volumeId, keptAs = "" }) =>
+      volumeId !== undefined && !volumeExists(state, keptAs) && pinOf(state, volumeId).lineage?.generation !== id,
+  );
+}
+
 /**
  * Whether a user may have put back the data that a rollback has set aside. The earlier version has not written that data,
  * so its backup is none to return to. davit does not see what happens to a host's folder while the stack is stopped.
  */
 export function mayHaveNewerDataAgain(state: State, stack: string): boolean {
+  const rollback = dataRollbackOf(state, stack);
+  if (rollback === undefined) return false;
   const isStopped = servicesOfStack(state, stack).some(({ stopped }) => stopped === true);
-  return (dataRollbackOf(state, stack)?.items ?? []).some(({ id, volumeId, keptAs = "" }) =>
-    volumeId === undefined
-      ? isStopped
-      : !volumeExists(state, keptAs) && pinOf(state, volumeId).lineage?.generation !== id,
+  return (
+    hasNewerVolumeAgain(state, rollback) || (isStopped && rollback.items.some(({ volumeId }) => volumeId === undefined))
   );
 }

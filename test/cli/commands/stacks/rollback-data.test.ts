@@ -259,6 +259,12 @@ describe("after other steps", () => {
     expect([[await newest()], afterDays(6), afterDays(7)]).toEqual([snapshots, snapshots, []]);
   });
 
+  test("one stopped service does not make a repeated command return a folder again", async () => {
+    const { davit } = await setUpUpdated((version) => shopServices(version, FOLDER));
+    for (const line of [`${UNDO} --include /srv/files`, "stop web"]) expect((await davit(line)).code).toBe(0);
+    expect((await davit(`${UNDO} --include /srv/files`)).said).toContain("has already returned");
+  });
+
   test("a stopped stack stays stopped, and the command says how to start it", async () => {
     const { davit } = await setUpUpdated();
     await davit("stop");

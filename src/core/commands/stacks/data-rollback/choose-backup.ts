@@ -7,7 +7,7 @@ import { formatUtcMinute } from "../../../base/format-time.ts";
 import { dataRollbackOf, isUnfinished, rollingBackError } from "../../../facts/cluster/data-rollbacks.ts";
 import type { History } from "../../../facts/cluster/deployments.ts";
 import { backupToReturnTo, type PlacedBackup, updateBackupsOf } from "../../../facts/cluster/update-backups.ts";
-import { hasReturnedData, mayHaveNewerDataAgain } from "../../../facts/stacks/returned-data.ts";
+import { hasNewerVolumeAgain, hasReturnedData } from "../../../facts/stacks/returned-data.ts";
 import { plainPath } from "../../../facts/volumes/local-data.ts";
 import type { ClusterBackup, StackEntry } from "../../../model/cluster/cluster-backup.ts";
 import type { DataRollback } from "../../../model/cluster/data-rollback.ts";
@@ -40,8 +40,7 @@ export function findSameRollback(state: State, history: History, wish: BackupWis
   const stands =
     earlier.deployment === history.at(-1)?.number &&
     backupToReturnTo(history) === undefined &&
-    hasReturnedData(state, earlier) &&
-    !mayHaveNewerDataAgain(state, wish.stack);
+    hasReturnedData(state, earlier);
   return isSame && (isUnfinished(earlier) || stands) ? earlier : undefined;
 }
 
@@ -80,7 +79,8 @@ function usualBackup(state: State, history: History, wish: BackupWish): PlacedBa
   const earlier = dataRollbackOf(state, wish.stack);
   const servesAgain =
     earlier !== undefined &&
-    (mayHaveNewerDataAgain(state, wish.stack) ||
+    (earlier.stage === "failed" ||
+      hasNewerVolumeAgain(state, earlier) ||
       (earlier.deployment === history.at(-1)?.number && asksForMore(history, wish, earlier)));
   return (
     backupToReturnTo(history) ??
