@@ -14,6 +14,7 @@ import { measureIngress } from "./network/ingress.ts";
 import { measureNames } from "./network/names.ts";
 import { measurePackets } from "./network/packets.ts";
 import { measureRoutes } from "./network/routes.ts";
+import { measureVisitors } from "./network/visitors.ts";
 import { measureEdge } from "./nodes/edge.ts";
 import { measureInit } from "./nodes/init.ts";
 import { measureJoins } from "./nodes/joins.ts";
@@ -59,7 +60,8 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   names: (_lab, runs) => measureNames(runs),
   packets: measurePackets,
   routes: inCluster(measureRoutes),
-  ingress: inCluster(measureIngress, 1),
+  ingress: measureIngress,
+  visitors: measureVisitors,
   waking: inCluster(measureWaking),
   updates: inCluster(measureUpdates),
   light: inCluster(measureLightWaking),

@@ -1,6 +1,7 @@
-// Runs the benchmarks on lab hosts, each with its baseline in the same run. Prints a table, and exits with 1 if a target
-// is missed. Usage: npm run bench [-- [--runs N] NAME…], with the names in benchmarks.ts. It builds davit, unless
-// DAVIT_BINARY names a binary. The results of a build without uncommitted changes are stored in bench/results.
+// Runs the benchmarks on lab hosts, each with its baseline in the same run. Prints each one's table when it ends, and
+// exits with 1 if a target is missed. Usage: npm run bench [-- [--runs N] NAME…], with the names in benchmarks.ts. It
+// builds davit, unless DAVIT_BINARY names a binary. The results of a build without uncommitted changes are stored in
+// bench/results.
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -39,13 +40,14 @@ async function main(): Promise<number> {
     try {
       const measured = (await BENCHMARKS[name]?.(lab, runs)) ?? [];
       rows.push(...measured);
+      console.log(`\n${renderTable(measured)}\n`);
       if (commit !== undefined) writeResult(name, { commit, runs, rows: measured });
     } catch (error) {
       broken.push(name);
       console.error(`bench: ${name}: ${error instanceof Error ? error.message : String(error)}`);
     }
   }
-  console.log(`\n${renderTable(rows)}\n`);
+  console.log(`bench: ${rows.filter(({ holds }) => holds).length} of ${rows.length} rows meet their targets`);
   console.log(
     commit === undefined
       ? "bench: the results are not stored, because the binary is not that of a commit"

@@ -34,6 +34,11 @@ export function formatWithRange(times: readonly number[]): string {
   return `${seconds(median(times))} [${min}–${max}]`;
 }
 
+/** Formats samples as their median with its unit, and their range. */
+export function formatSamples(samples: readonly number[], unit: string): string {
+  return `${median(samples).toFixed(0)}${unit} [${Math.min(...samples).toFixed(0)}–${Math.max(...samples).toFixed(0)}]`;
+}
+
 /** Renders a Markdown table that is also aligned for a terminal. */
 export function renderTable(rows: readonly Row[]): string {
   const cells = [

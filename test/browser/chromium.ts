@@ -4,7 +4,7 @@
 import { type Browser, chromium, type Locator, type Page } from "playwright-core";
 
 /** Names that end in .test resolve to `testAddress`. */
-export async function startChromium(testAddress = "127.0.0.1"): Promise<Browser> {
+export async function startChromium(testAddress = "127.0.0.1", { hasHttp2 = false } = {}): Promise<Browser> {
   const executablePath = process.env["CHROMIUM"] ?? Bun.which("chromium");
   if (executablePath === null)
     throw new Error("there is no chromium: run npm test as root, or set CHROMIUM to its path");
@@ -15,7 +15,7 @@ export async function startChromium(testAddress = "127.0.0.1"): Promise<Browser>
       "--disable-gpu",
       "--disable-quic",
       // Chromium ends HTTP/2 connections whenever a network interface changes, as it does when a lab host starts.
-      "--disable-http2",
+      ...(hasHttp2 ? [] : ["--disable-http2"]),
       "--no-proxy-server",
       `--host-resolver-rules=MAP *.test ${testAddress}, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`,
     ],

@@ -180,8 +180,18 @@ export async function startCluster(input: ClusterInput): Promise<Cluster> {
   // preinstall the binary: its upload takes longer than the rest of a join, and the join tests cover it
   for (const node of nodes) await lab.copy(BINARY, node, AGENT_BINARY);
   if (input.registry !== false) await lab.registryUp();
+  return await startCoordinator(lab, nodes, input.up ?? []);
+}
+
+/** Starts a coordinator with the options `up`, and joins hosts that run already. */
+export async function startCoordinator(
+  lab: Lab,
+  nodes: readonly string[],
+  up: readonly string[],
+  binary = BINARY,
+): Promise<Cluster> {
   const dataDir = mkdtempSync(join(lab.directory, DATA_PREFIX));
-  const coordinator = new CoordinatorProcess(dataDir, ["--listen", "off", ...(input.up ?? [])]);
+  const coordinator = new CoordinatorProcess(dataDir, ["--listen", "off", ...up], binary);
   async function down(): Promise<void> {
     await coordinator.stop();
     rmSync(dataDir, { recursive: true, force: true });
