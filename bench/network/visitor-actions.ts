@@ -23,7 +23,19 @@ export function download(proxy: Proxy): Promise<number> {
 
 async function transfer(proxy: Proxy, path: string, size: string, options: readonly string[]): Promise<number> {
   const report = `%{http_version} %{${size}} %{time_total}`;
-  const command = curlCommand(proxy, path, "--http2", "-o", "/dev/null", "-w", report, ...options);
+  // The key exchange is that of browsers, whatever this machine's OpenSSL prefers.
+  const command = curlCommand(
+    proxy,
+    path,
+    "--http2",
+    "--curves",
+    "X25519",
+    "-o",
+    "/dev/null",
+    "-w",
+    report,
+    ...options,
+  );
   const [version, bytes, seconds] = (await runOrThrow(command, { timeoutMs: TRANSFER_TIMEOUT_MS })).split(" ");
   if (version !== "2" || Number(bytes) !== TRANSFER_BYTES)
     throw new Error(`${urlOf(proxy, path)}: ${bytes} bytes over HTTP/${version}`);
