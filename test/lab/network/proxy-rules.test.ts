@@ -1,16 +1,22 @@
 // Tests the whole rendered configuration with the HAProxy of Debian 12 and 13, or with the programs that LAB_HAPROXY
 // lists. They run on this machine, and a server inside the test acts as the task.
 
+import { createHash } from "node:crypto";
 import { once } from "node:events";
+import { createServer as createHttpServer } from "node:http";
 import { connect as connectHttp2, createServer as createHttp2Server } from "node:http2";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import { buffer, text } from "node:stream/consumers";
 import { createServer as createTlsServer } from "node:tls";
 import { constants, gunzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import type { IngressSpec, TrustedProxies } from "#core/model/network/ingress.ts";
 import { route, pemFor } from "#test/agent/network/ingress/controller-fixture.ts";
 import { parseAccessLine } from "#workers/agent/network/ingress/access-log.ts";
-import { BUSY_WRITES_PER_SECOND } from "#workers/agent/network/ingress/config/render-second-pass.ts";
+import {
+  BUSY_WRITES_PER_SECOND,
+  MAX_REPEATABLE_PER_SECOND,
+} from "#workers/agent/network/ingress/config/render-second-pass.ts";
 import { overHttp2, overTls } from "../harness/clients/ingress-callers.ts";
 import { cleanLab, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
@@ -70,6 +76,7 @@ async function curl(...requests: readonly (readonly string[])[]): Promise<string
     .stdout;
 }
 
+const sha256 = (bytes: Buffer): string => createHash("sha256").update(bytes).digest("hex");
 const statusesOf = (output: string): readonly string[] => output.match(/(?<=<)\d{3}(?=>)/g) ?? [];
 const from = (client: string, ...more: readonly string[]) => [
   "-H",
@@ -118,6 +125,21 @@ describe.each(PROGRAMS ?? ["n1", "n2"])("the HAProxy of %s", (name) => {
         expect(proxy.log.match(/\/(read|write) /g)).toHaveLength(2);
       },
     );
+
+    test("a held upload of many windows arrives whole, and so does a read behind it on its connection", async () => {
+      const task = createHttpServer(async (request, response) => response.end(sha256(await buffer(request))));
+      await once(task.listen(0, "127.0.0.1"), "listening");
+      const { proxy } = await start([{ port: (task.address() as AddressInfo).port }]);
+      await proxy.setGap(true);
+      const session = connectHttp2(`http://${PROXY_ADDRESS}`);
+      onTestFinished(() => void [session.destroy(), task.close()]);
+      const body = Buffer.from(Uint32Array.from({ length: 2_000_000 }, (_, at) => at).buffer);
+      const upload = text(session.request({ ":authority": "a.test", ":method": "POST" }).end(body));
+      await proxy.untilHeld(1);
+      const read = text(session.request({ ":authority": "a.test" }).end());
+      await proxy.setGap(false);
+      expect([await upload, await read]).toEqual([sha256(body), sha256(Buffer.alloc(0))]);
+    });
 
     test("a held request still needs the route's password", async () => {
       const { proxy } = await start([{ users: [{ name: "ann", hash: "$6$salt$none" }] }]);
@@ -193,6 +215,27 @@ describe.each(PROGRAMS ?? ["n1", "n2"])("the HAProxy of %s", (name) => {
       }
       expect(results).toEqual(["502 after 2", "502 after 2", "200 after 2", "502 after 1"]);
     }
+  });
+
+  test.each([
+    ["a.test", "a.test"],
+    ["a.test", "a.test:80"],
+    ["*.a.test", "www.a.test"],
+  ])("the reads of a busy route %s go straight to a task, and each counts once (Host: %s)", async (host, header) => {
+    await start([{ host }]);
+    const get = (path: string) => ["-H", `Host: ${header}`, `http://a.test${path}`];
+    await curl(get(`/[1-${MAX_REPEATABLE_PER_SECOND - 10}]`), ["-dx", ...get("/[1-20]")]);
+    expect(statusesOf(await curl(get("/once")))).toEqual(["200"]);
+    await curl(get("/[1-20]"));
+    expect(statusesOf(await curl(get("/once")))).toEqual(["502"]);
+  });
+
+  test("a client of HTTP/2 may send a mebibyte before it waits for the proxy", async () => {
+    await start([{}]);
+    const session = connectHttp2(`http://${PROXY_ADDRESS}`);
+    onTestFinished(() => void session.destroy());
+    const [{ initialWindowSize }] = await once(session, "remoteSettings");
+    expect(initialWindowSize).toBe(1024 * 1024);
   });
 
   test("a read that is too large to be repeated gets 502", async () => {
@@ -277,8 +320,8 @@ describe.each(PROGRAMS ?? ["n1", "n2"])("the HAProxy of %s", (name) => {
       decompress: false,
     });
     const piece = Buffer.from((await body?.getReader().read())?.value ?? []);
-    const text = headers.has("content-encoding") ? gunzipSync(piece, { finishFlush: constants.Z_SYNC_FLUSH }) : piece;
-    expect([headers.get("content-type"), text.toString()]).toEqual(["text/html", LINE]);
+    const plain = headers.has("content-encoding") ? gunzipSync(piece, { finishFlush: constants.Z_SYNC_FLUSH }) : piece;
+    expect([headers.get("content-type"), plain.toString()]).toEqual(["text/html", LINE]);
   });
 
   test("a changed deny also applies to connections from before the reload, and HTTP/2 tasks stay reachable", async () => {

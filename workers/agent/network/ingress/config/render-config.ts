@@ -19,7 +19,7 @@ import {
   INTERNAL_HOP_TIMEOUT,
 } from "./render-backend.ts";
 import { renderClientHeaders, renderTrust } from "./render-client.ts";
-import { CLOSE_AFTER_RESPONSE, COUNT_REQUEST, renderBackendChoice, renderSecondPass } from "./render-second-pass.ts";
+import { CLOSE_AFTER_RESPONSE, COUNT_READ, renderBackendChoice, renderSecondPass } from "./render-second-pass.ts";
 
 export type IngressPaths = {
   /**
@@ -61,6 +61,11 @@ const MAX_WORKER_RELOADS = 80;
  * still leave the latter after a second. They are attempts to connect: render-second-pass.ts repeats requests.
  */
 const RETRIES = 14;
+/**
+ * What a client may send of an HTTP/2 upload in one round trip. The default of 64 KiB allows 1.3 MB/s at 50 ms. More
+ * would delay the connection's other requests longer, because they wait behind the data that a slow task has not read.
+ */
+const UPLOAD_WINDOW_BYTES = 1024 * 1024;
 /**
  * Parsed by access-log.ts: client, service, host, request, status, bytes, ms to the first byte, total ms, the
  * container's address.
@@ -122,7 +127,7 @@ ${renderBinds(80, hasIpv6)}
 ${hasTcp ? "" : `${renderBinds(443, hasIpv6, ` ${tls}`)}\n`}  bind ${internalSocket} mode 600 user haproxy accept-proxy ${tls}
 ${indented(renderTrust(trusted))}${renderHealthCheck(runtimeDirectory)}
 ${indented(renderClientHeaders(trusted))}  http-request return status 200 content-type text/plain lf-string "%[path,map_str(${challengesMapPath})]" if { path_beg ${CHALLENGE_PATH} } { path,map_str(${challengesMapPath}) -m found }
-${renderRouteRules(routesMapPath, isLogged, IS_PLAIN_READ, [COUNT_REQUEST])}
+${renderRouteRules(routesMapPath, isLogged, IS_PLAIN_READ, [COUNT_READ])}
 ${hasTcp ? `  http-request return status 404 content-type text/plain string "this host is served by TLS on port 443 alone" if { ${ROUTE_HAS_FLAG} +t }\n` : ""}  http-request redirect scheme https code 308 if !{ ssl_fc } { ${ROUTE_HAS_FLAG} +r } !{ req.hdr(x-forwarded-proto) -m str https }
 ${renderBackendChoice(isLogged)}
 
@@ -137,6 +142,10 @@ function renderHealthCheck(runtimeDirectory: string): string {
   monitor fail unless { path,map_str(${runtimeDirectory}/${HEALTH_MAP}) -m found }`;
 }
 
+/**
+ * From 3.1 on, HAProxy has a large upload window by default, and buffers for it. The cache of pattern matches is off,
+ * because a lookup in it takes longer than a match of these short patterns.
+ */
 function renderProcessSettings(signature: string | undefined): string {
   return `global${signature === undefined ? "" : `\n  description ${signature}`}
   user haproxy
@@ -147,6 +156,12 @@ function renderProcessSettings(signature: string | undefined): string {
 .if version_atleast(2.6)
   close-spread-time 10s
 .endif
+.if version_before(2.8)
+  tune.h2.initial-window-size ${UPLOAD_WINDOW_BYTES}
+.elif version_before(3.1)
+  tune.h2.fe.initial-window-size ${UPLOAD_WINDOW_BYTES}
+.endif
+  tune.pattern.cache-size 0
   ssl-default-bind-options ssl-min-ver TLSv1.2 no-tls-tickets`;
 }
 
@@ -180,7 +195,8 @@ function renderBinds(port: number, hasIpv6: boolean, options = ""): string {
 /**
  * Renders the rules that find a request's route. The literal host and path are tried first, because they nearly always
  * match; normalised forms are tried only after a miss. Other spellings of a path must match the same route, or they
- * could bypass the route's password. With access logging, the host variable is always set.
+ * could bypass the route's password. With access logging, the host variable is always set. The rules `afterLookup`
+ * follow both the literal lookup and the last one.
  */
 function renderRouteLookup(
   routesMapPath: string,
@@ -197,7 +213,7 @@ ${indented(afterLookup)}${hasAccessLog ? "" : `  http-request allow if ${isDone}
   http-request set-var(txn.path) path,url_dec,regsub(//+,/,g) ${unlessFound}
   http-request set-var(txn.route) var(txn.host),concat(,txn.path,/),map_beg(${routesMapPath}) ${unlessFound}
   http-request set-var(txn.route) var(txn.host),regsub(^[^.]*,*),concat(,txn.path,/),map_beg(${routesMapPath}) ${unlessFound}
-  http-request return status 404 content-type text/plain string "no route leads from this host and path" ${unlessFound}`;
+  http-request return status 404 content-type text/plain string "no route leads from this host and path" ${unlessFound}${afterLookup.map((rule) => `\n  ${rule}`).join("")}`;
 }
 
 /**

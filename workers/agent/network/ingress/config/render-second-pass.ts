@@ -36,13 +36,15 @@ export const SECOND_PASS_BACKENDS: readonly string[] = [
  */
 export const BUSY_WRITES_PER_SECOND = 100;
 /** Above this rate, a route's reads go directly to a task and are not repeated, because the pass would slow them. */
-const MAX_REPEATABLE_PER_SECOND = 1_000;
-export const COUNT_REQUEST = `http-request track-sc2 var(txn.route) table ${READS_BACKEND}`;
+export const MAX_REPEATABLE_PER_SECOND = 1_000;
+const IS_READ = "{ method GET HEAD OPTIONS }";
+/** Does nothing while the route is unknown, or if the request is counted already. */
+export const COUNT_READ = `http-request track-sc2 var(txn.route) table ${READS_BACKEND} if ${IS_READ}`;
 /**
  * WebSockets and event streams would hold three more sockets for long, and their clients connect again themselves. After
  * `davit upgrade --back`, the older agent disables the servers that it does not know, before it reloads the proxy.
  */
-const IS_REPEATABLE = `{ method GET HEAD OPTIONS } !{ req.hdr(upgrade) -m found } !{ req.fhdr(accept) -m str text/event-stream } { srv_is_up(${READS_BACKEND}/first) }`;
+const IS_REPEATABLE = `${IS_READ} !{ req.hdr(upgrade) -m found } !{ req.fhdr(accept) -m str text/event-stream } { srv_is_up(${READS_BACKEND}/first) }`;
 /** With this status, the second pass asks for a repeat. With 502, a task's own answer would be repeated too. */
 export const UNANSWERED_STATUS = 501;
 const UNANSWERED_HEADER = "davit-unanswered";
