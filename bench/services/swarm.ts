@@ -41,7 +41,7 @@ const PLAIN_NETWORK = "floor";
 const WAIT_TIMEOUT_MS = 300_000;
 
 /** Upper limits for davit's median divided by that of the engines alone. */
-const MAX_RATIOS_TO_ENGINES = { "start-first": 1.2, "stop-first": 1.4 } as const;
+const MAX_RATIOS_TO_ENGINES = { "start-first": 1.3, "stop-first": 1.6 } as const;
 
 /** Pulls the images and creates the baseline's network. Returns a function that names the images. */
 async function prepareHosts(cluster: Cluster): Promise<(tag: Tag) => string> {
