@@ -230,13 +230,17 @@ describe.each(PROGRAMS ?? ["n1", "n2"])("the HAProxy of %s", (name) => {
     expect(statusesOf(await curl(get("/once")))).toEqual(["502"]);
   });
 
-  test("a client of HTTP/2 may send a mebibyte before it waits for the proxy", async () => {
-    await start([{}]);
-    const session = connectHttp2(`http://${PROXY_ADDRESS}`);
-    onTestFinished(() => void session.destroy());
-    const [{ initialWindowSize }] = await once(session, "remoteSettings");
-    expect(initialWindowSize).toBe(1024 * 1024);
-  });
+  // Later versions enlarge the window of each upload themselves.
+  test.skipIf(/3\.[1-9]$/.test(name))(
+    "a client of HTTP/2 may send a mebibyte before it waits for the proxy",
+    async () => {
+      await start([{}]);
+      const session = connectHttp2(`http://${PROXY_ADDRESS}`);
+      onTestFinished(() => void session.destroy());
+      const [{ initialWindowSize }] = await once(session, "remoteSettings");
+      expect(initialWindowSize).toBe(1024 * 1024);
+    },
+  );
 
   test("a read that is too large to be repeated gets 502", async () => {
     const { requests } = await start([{}]);

@@ -63,7 +63,10 @@ export class LocalProxy {
     } else this.#child.kill("SIGUSR2");
     await waitUntil("the proxy has a new worker", 30_000, async () => {
       if (this.#child?.exitCode !== null) throw new Error(this.log);
-      return ![undefined, previousPid].includes(await this.#workerPid());
+      const pid = await this.#workerPid();
+      if (pid === undefined || pid === previousPid) return false;
+      // From version 3.1 on, a worker is listed before it listens.
+      return (await this.#socket.send(pid, "show info").catch(() => "")).includes("Uptime");
     });
   }
 
