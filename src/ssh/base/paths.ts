@@ -40,6 +40,8 @@ export const PAIR_MEMBER_SOCKET = `${RUNTIME_DIR}-member.sock`;
 
 /** The binary of the Debian package, which also ships the coordinator's unit. */
 export const DEBIAN_BINARY_PATH = "/usr/lib/davit/davit";
+/** The binary of a coordinator that `davit install` set up. */
+export const INSTALLED_BINARY = "/usr/local/bin/davit";
 /** The data directory of a coordinator that `davit install` set up. */
 export const INSTALLED_DATA_DIR = "/var/lib/davit-coordinator";
 export const INSTALLED_SOCKET = `${INSTALLED_DATA_DIR}/davit.sock`;

@@ -38,6 +38,7 @@ import type { HostFacts } from "../preflight/facts.ts";
 import { SSH_COMMAND_SCRIPT } from "./access.ts";
 import { uploadInPieces } from "./binary-pieces.ts";
 import { type CompressibleBinary, installBinaryFrom, uploadBinary } from "./binary.ts";
+import { shareAgentBinary } from "./share-binary.ts";
 import startAgentScript from "./start-agent.sh" with { type: "text" };
 import stopContainersScript from "./stop-containers.sh" with { type: "text" };
 
@@ -254,9 +255,11 @@ export async function ensureAgentRunning(
   hasInstallationChanged: boolean,
   isInsideAgent = false,
 ): Promise<StepOutcome<boolean>> {
-  if (!hasInstallationChanged && facts.davitInstallation.unitActive && !facts.davitInstallation.unitNeedsRestart)
+  const { coordinatorBinary, unitActive, unitNeedsRestart } = facts.davitInstallation;
+  const wasLinked = await shareAgentBinary(shell, coordinatorBinary);
+  if (!hasInstallationChanged && !wasLinked && unitActive && !unitNeedsRestart)
     return { value: false, message: "the agent is running", skipped: true };
-  const verb = facts.davitInstallation.unitActive ? "restart" : "start";
+  const verb = unitActive ? "restart" : "start";
   const detachPrefix = isInsideAgent ? ["systemd-run", "--quiet", "--collect", "--no-block"] : [];
   const result = await shell.exec([...detachPrefix, ...scriptArgv("davit-start", START_SCRIPT, verb)], {
     root: true,

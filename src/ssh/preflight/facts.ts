@@ -79,13 +79,15 @@ export type HostFacts = {
     readonly unitFileText: string;
     readonly unitActive: boolean;
     /**
-     * True if the agent's binary or files are newer than its process. This happens if adding the host to the cluster
+     * True if the agent's binary or files have changed since its process started. This happens if a join or an upgrade
      * was interrupted before the agent's restart.
      */
     readonly unitNeedsRestart: boolean;
     readonly authorizedKeys: string;
     /** Hex SHA-256 of the agent binary. Empty if there is no binary. */
     readonly binarySha256: string;
+    /** The path that the coordinator's unit starts. Empty if the host has no such unit. */
+    readonly coordinatorBinary: string;
     /** The number of davit containers, running or stopped, of any cluster. */
     readonly containerCount: number;
     /** A coordinator has a connection to the agent's control socket. */
@@ -167,6 +169,7 @@ function parseDavitInstallation(
     unitNeedsRestart: text("unit-stale") !== "",
     authorizedKeys: text("keys"),
     binarySha256: text("binary"),
+    coordinatorBinary: /\bpath=(\S+)/.exec(text("coordinator-start"))?.[1] ?? "",
     containerCount: lines("containers").length,
     isCoordinatorConnected: text("driven") !== "",
   };

@@ -152,10 +152,16 @@ for file in "$NODE_FILE" "$ISSUERS_FILE" "$UNIT_FILE" "$AGENT_BINARY"; do
   # shellcheck disable=SC3013 # dash and bash have -nt
   [ "$file" -nt "$CONTROL_SOCKET" ] && echo "$file"
 done
+# A link to the coordinator's binary has that file's time, which may be long ago.
+running=/proc/$(systemctl show --value -p MainPID "$UNIT")/exe
+# shellcheck disable=SC3013 # dash and bash have -ef
+[ -e "$running" ] && ! [ "$running" -ef "$AGENT_BINARY" ] && echo "$AGENT_BINARY"
 section keys
 cat "$USER_HOME/.ssh/authorized_keys"
 section binary
 [ -f "$AGENT_BINARY" ] && sha256sum "$AGENT_BINARY" | cut -c1-64
+section coordinator-start
+systemctl show -p ExecStart davit.service
 section containers
 [ -e "$NODE_FILE" ] && timeout 10 docker ps -aq --filter label=davit.cluster
 # A coordinator holds a connection (state 03) to the agent's control socket.

@@ -10,6 +10,7 @@ import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { allowOnlySudoUser, type Laptop, openLaptop } from "../harness/laptop.ts";
 import { pairClusterOf } from "../harness/pair-cluster.ts";
+import { runsOneFile } from "../harness/running-binary.ts";
 import { runBlock } from "../tutorial/reader-shell.ts";
 
 const HOSTS = ["n1", "n2", "n3"];
@@ -137,6 +138,7 @@ test("after a kill in the standby's installation, the command finishes with one 
   expect(await read(laptop, "context")).toMatchObject([
     { name: "default", host: `ssh://${logins[0]},ssh://${logins[1]}`, isCurrent: true },
   ]);
+  expect([await runsOneFile(lab, "n1"), await runsOneFile(lab, "n2")]).toEqual([true, true]);
   for (const host of HOSTS)
     await waitUntil(
       `${host} has removed the sockets`,

@@ -2,6 +2,7 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import { testLab } from "../harness/lab.ts";
+import { runsOneFile } from "../harness/running-binary.ts";
 import { Owner } from "./owner.ts";
 
 test("one command backs up all five kinds of data under writes, and one brings them back on a new host", async () => {
@@ -25,6 +26,7 @@ test("one command backs up all five kinds of data under writes, and one brings t
   await owner.loseEverything(["n4"]);
   console.log(await owner.must(...owner.rebuildCommand("sftp"), "--old-hosts-off"));
   await owner.expectWorkingCluster(writes);
+  expect(await runsOneFile(owner.lab, "n4")).toBe(true);
   expect(await owner.runningImages()).toEqual(images);
   expect((await owner.deploy()).match(/nothing to change/g)).toHaveLength(3);
 }, 900_000);

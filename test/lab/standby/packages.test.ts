@@ -7,6 +7,7 @@ import { Packer } from "../../../scripts/package/archive.ts";
 import { debianPackage } from "../../../scripts/package/debian.ts";
 import { testLab } from "../harness/lab.ts";
 import { MEMBERS, type PairCluster, startPairCluster } from "../harness/pair-cluster.ts";
+import { runsOneFile } from "../harness/running-binary.ts";
 import { type Build, buildsInUse, makeBuild } from "./builds.ts";
 import { deployShop, runFault } from "./fault.ts";
 
@@ -46,6 +47,14 @@ async function expectPackagedService(host: string): Promise<void> {
   );
 }
 
+/** Expects that both members share the package's binary with their agents, and that dpkg finds it unchanged. */
+async function expectSharedPackageFiles(): Promise<void> {
+  for (const host of MEMBERS) {
+    expect(await runsOneFile(lab, host), host).toBe(true);
+    expect(await lab.on(host, "dpkg --verify davit")).not.toContain("/usr/lib/davit");
+  }
+}
+
 test("`davit standby add` uses the davit package that is installed on the host, and replaces that host's empty cluster", async () => {
   const build = await bringPackage(1);
   for (const host of MEMBERS) await installPackage(host);
@@ -54,6 +63,7 @@ test("`davit standby add` uses the davit package that is installed on the host, 
   await expectPackagedService("n2");
   expect(await lab.on("n2", "davit service ls")).toContain("shop_web");
   expect(await buildsInUse(cluster)).toEqual([build.sha256]);
+  await expectSharedPackageFiles();
 });
 
 test.each([
@@ -76,6 +86,7 @@ test.each([
       },
     });
     expect(await buildsInUse(cluster)).toEqual([build.sha256]);
+    await expectSharedPackageFiles();
   },
 );
 

@@ -11,6 +11,7 @@ import { BINARY, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { buildOldVersion } from "../harness/old-version.ts";
 import { MEMBERS, type PairCluster, startPairCluster } from "../harness/pair-cluster.ts";
+import { runsOneFile } from "../harness/running-binary.ts";
 import { buildsInUse, makeBuild } from "./builds.ts";
 import { deployShop, runFault } from "./fault.ts";
 
@@ -101,6 +102,7 @@ test("davit upgrade on the standby's machine upgrades both coordinators and all 
     },
   });
   expect([after.primary, await buildsInUse(cluster)]).toEqual([before.standby, [build.sha256]]);
+  for (const host of MEMBERS) expect(await runsOneFile(lab, host), host).toBe(true);
   expect(await lab.on(after.standby, `ls ${INSTALLED_DATA_DIR}`)).not.toContain("replaced-");
 });
 
@@ -127,6 +129,7 @@ test("davit upgrade against the primary finishes although it is killed in each o
     },
   });
   expect([after.primary, await buildsInUse(cluster)]).toEqual([before.primary, [build.sha256]]);
+  for (const host of MEMBERS) expect(await runsOneFile(lab, host), host).toBe(true);
 });
 
 test("after davit standby rm, the former primary refuses to start without its database", async () => {

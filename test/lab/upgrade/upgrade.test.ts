@@ -7,12 +7,14 @@ import { describeEntry, LoadClient } from "../harness/clients/load-client.ts";
 import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
 import { pushTalker } from "../harness/images/talker-image.ts";
 import { buildOldVersion, LAST_RELEASE } from "../harness/old-version.ts";
+import { processAndBinaryOf, runsOneFile } from "../harness/running-binary.ts";
 import {
   containers,
   davit,
   deployShop,
   HOST,
   lab,
+  must,
   NODES,
   PORT,
   startOld,
@@ -131,12 +133,29 @@ test("a cluster is upgraded from the last release and downgraded again without a
   await underLoad("upgrade", async () => {
     await throughKills(["upgrade", "--yes"], KILLS_UP);
     expect(await versions()).toEqual([manifest.version, manifest.version, manifest.version]);
+    expect(await runsOneFile(lab, "n1")).toBe(true);
     // deploying the same Compose file again replaces nothing
     await deployShop(BINARY, image);
   });
   await underLoad("back", async () => {
     await throughKills(["upgrade", "--back", "--yes"], KILLS_BACK);
     expect(await versions()).toEqual([LAST_RELEASE, LAST_RELEASE, LAST_RELEASE]);
+    expect(await runsOneFile(lab, "n1")).toBe(true);
     await deployShop(old, image);
   });
 }, 900_000);
+
+test("when coordinator and agent run one file, an upgrade of either leaves the other's file and process alone", async () => {
+  expect(await runsOneFile(lab, "n1")).toBe(true);
+  const agent = await processAndBinaryOf(lab, "n1", "davit-agent");
+  await lab.copy(BINARY, "n1", "/root/davit");
+  await lab.on("n1", "/root/davit install");
+  expect(await versions()).toEqual([manifest.version, LAST_RELEASE, LAST_RELEASE]);
+  expect(await processAndBinaryOf(lab, "n1", "davit-agent")).toEqual(agent);
+
+  const coordinator = await processAndBinaryOf(lab, "n1", "davit");
+  await must(BINARY, ["upgrade", "--yes"]);
+  expect(await versions()).toEqual([manifest.version, manifest.version, manifest.version]);
+  expect(await processAndBinaryOf(lab, "n1", "davit")).toEqual(coordinator);
+  expect(await runsOneFile(lab, "n1")).toBe(true);
+}, 300_000);

@@ -8,6 +8,8 @@ import { describeRecoveryKey } from "#core/model/cluster/state-backup.ts";
 import { MEMBER_FILE } from "#core/pair/pair-record.ts";
 import { readFileOrEmpty } from "#ssh/base/local-file.ts";
 import { INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
+import { shareCoordinatorBinary } from "#ssh/install/share-binary.ts";
+import { LOCAL_SHELL } from "#ssh/shell/local-shell.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { connectTo } from "../../connection/connect.ts";
 import { installBinary, removeInstalledBinaries, checkIsBuiltBinary } from "../../operations/install/install-binary.ts";
@@ -58,6 +60,7 @@ async function installUnit(this: CliContext, installFlags: InstallFlags): Promis
   const flags = mergeFlags(parseServiceOptions(previousUnit, readFileOrEmpty(OPTIONS_FILE)), installFlags, this.cwd);
   checkUpFlags(flags);
   const binary = installBinary(this);
+  await shareCoordinatorBinary(LOCAL_SHELL, binary);
   const dataDir = flags["--data-dir"] ?? DATA_DIR;
   const isNewCluster = !["davit.db", MEMBER_FILE].some((name) => existsSync(`${dataDir}/${name}`));
   mkdirSync(dataDir, { recursive: true, mode: 0o700 });

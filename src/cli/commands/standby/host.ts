@@ -10,6 +10,8 @@ import { DavitError } from "#core/base/errors.ts";
 import { MEMBER_FILE, type MemberIdentity } from "#core/pair/pair-record.ts";
 import type { StandbyRemoval, StandbyRemovalResult, StandbySetup, StandbySetupResult } from "#core/pair/set-up.ts";
 import { readFileOrEmpty } from "#ssh/base/local-file.ts";
+import { shareCoordinatorBinary } from "#ssh/install/share-binary.ts";
+import { LOCAL_SHELL } from "#ssh/shell/local-shell.ts";
 import packageJson from "../../../../package.json" with { type: "json" };
 import { type CliContext, printVerbatim } from "../../base/context.ts";
 import { singleRefArgument } from "../../base/refs.ts";
@@ -75,6 +77,7 @@ async function addStandby(context: CliContext, setup: StandbySetup): Promise<Sta
   if (wasActive) await assertNoOtherCluster(context, dataDir, setup.clusterId);
   else assertNoStoppedCoordinator(dataDir);
   const binary = isPackaged ? DEBIAN_BINARY_PATH : installBinary(context);
+  await shareCoordinatorBinary(LOCAL_SHELL, binary);
   mkdirSync(dataDir, { recursive: true, mode: 0o700 });
   if (wasActive) systemctl("stop", UNIT_NAME);
   const previousDataDir = await (await context.restorer()).prepareStandby(dataDir, setup).catch((error: unknown) => {

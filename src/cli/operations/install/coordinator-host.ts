@@ -6,6 +6,7 @@ import { DavitError } from "#core/base/errors.ts";
 import type { ExecOptions, HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv, withVariables } from "#ssh/base/script.ts";
 import writeFilesScript from "#ssh/host-files/write-files.sh" with { type: "text" };
+import { shareCoordinatorBinary } from "#ssh/install/share-binary.ts";
 import { LOCAL_SHELL } from "#ssh/shell/local-shell.ts";
 import type { CoordinatorHost } from "../../base/context.ts";
 import type { CoordinatorAddress } from "../../connection/connect.ts";
@@ -144,7 +145,11 @@ export async function removeStartLimit(shell: HostCommands, installation: Coordi
 }
 
 /** Starts or restarts the unit, so that it runs the new binary. */
-export async function restartCoordinator(shell: HostCommands, { systemdUnit }: CoordinatorInstallation): Promise<void> {
+export async function restartCoordinator(
+  shell: HostCommands,
+  { systemdUnit, binaryPath }: CoordinatorInstallation,
+): Promise<void> {
+  await shareCoordinatorBinary(shell, binaryPath);
   await execOrThrow(shell, `start ${systemdUnit}`, ["systemctl", "restart", systemdUnit]);
 }
 

@@ -15,10 +15,10 @@ import {
 import { basename, dirname, join } from "node:path";
 import { DavitError } from "#core/base/errors.ts";
 import { renameDurably } from "#disk/sync.ts";
+import { INSTALLED_BINARY } from "#ssh/base/paths.ts";
 import { type CliContext, printResult } from "../../base/context.ts";
 import { DEBIAN_BINARY_PATH } from "./unit.ts";
 
-const DEFAULT_PATH = "/usr/local/bin/davit";
 /**
  * The install path if the default path is a symlink. A symlink means that another installer, usually npm, owns the
  * default path.
@@ -39,7 +39,9 @@ export function installBinary(context: CliContext): string {
       },
     );
   const path =
-    lstatSync(DEFAULT_PATH, { throwIfNoEntry: false })?.isSymbolicLink() === true ? FALLBACK_PATH : DEFAULT_PATH;
+    lstatSync(INSTALLED_BINARY, { throwIfNoEntry: false })?.isSymbolicLink() === true
+      ? FALLBACK_PATH
+      : INSTALLED_BINARY;
   copyBinary(context, runningBinary, path);
   const agentBinaries = readdirSync(dirname(runningBinary)).filter(
     (name) => AGENT_BINARY_PATTERN.test(name) && name !== basename(runningBinary),
@@ -71,7 +73,7 @@ function hasSameContent(path: string, otherPath: string): boolean {
  * `unitText` is the text of the systemd unit that started them.
  */
 export function removeInstalledBinaries(context: CliContext, unitText: string): void {
-  const path = [DEFAULT_PATH, FALLBACK_PATH].find((candidate) => unitText.includes(`ExecStart=${candidate} `));
+  const path = [INSTALLED_BINARY, FALLBACK_PATH].find((candidate) => unitText.includes(`ExecStart=${candidate} `));
   if (path === undefined) return;
   const names = readdirSync(dirname(path)).filter((name) => /^davit(-linux-(x64|arm64))?(\.previous)?$/.test(name));
   for (const name of names) rmSync(join(dirname(path), name));
