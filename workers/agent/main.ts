@@ -65,6 +65,7 @@ import { Conntrack } from "./network/firewall/conntrack.ts";
 import { FirewallController } from "./network/firewall/firewall-controller.ts";
 import { LinuxBridgePorts } from "./network/firewall/linux-bridge-ports.ts";
 import { LinuxFirewallHost } from "./network/firewall/linux-host.ts";
+import { MonitorPrograms } from "./network/firewall/monitor-programs.ts";
 import { DASHBOARD_SOCKET } from "./network/ingress/config/dashboard-backend.ts";
 import { createIngress } from "./network/ingress/create-ingress.ts";
 import type { IngressController } from "./network/ingress/ingress-controller.ts";
@@ -504,6 +505,7 @@ function createNetworkControllers(
   });
   const relay = new Ipv6RelayController({ clock, log: createLog("ipv6"), readAddresses: readIpv6Addresses });
   const bridgePorts = new LinuxBridgePorts(runCommand, engine, createLog("resolver"));
+  const monitors = new MonitorPrograms();
   const controllers = [
     new MeshController({
       run: runCommand,
@@ -516,10 +518,10 @@ function createNetworkControllers(
       isCoordinatorConnected,
       unitDirectory: UNIT_DIRECTORY,
       recheckIntervalMs: MESH_RECHECK_INTERVAL_MS,
-      watchDeletions: (onDeletion) => watchMeshDeletions(clock, onDeletion),
+      watchDeletions: (onDeletion) => watchMeshDeletions(clock, monitors, onDeletion),
     }),
     new FirewallController({
-      host: new LinuxFirewallHost(runCommand, clock),
+      host: new LinuxFirewallHost(runCommand, clock, monitors),
       clock,
       log: createLog("firewall"),
       conntrack: new Conntrack(runCommand),

@@ -189,6 +189,14 @@ describe("traffic between containers", () => {
     }
   });
 
+  test("the mesh's nftables table is restored soon after another program deletes it, and one nft process watches for that", async () => {
+    await lab.on("n1", "nft delete table ip davit_mesh");
+    await waitUntil("the table is back", 5_000, async () =>
+      (await lab.on("n1", "nft list tables")).includes("davit_mesh"),
+    );
+    expect(await lab.on("n1", "pgrep -c -f '^nft monitor'")).toBe("1");
+  });
+
   test("traffic between containers resumes within 10 s after the WireGuard process is killed", async () => {
     const addresses = await addressesOf("web");
     await lab.on("n3", "systemctl kill -s KILL davit-wireguard");

@@ -1,10 +1,11 @@
 // Tests which output lines of the kernel monitors (links and nftables rules) trigger a check of the firewall.
 
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { createSystemClock } from "#system/clock.ts";
 import { ForeignEdits } from "#workers/agent/network/firewall/foreign-edits.ts";
 import { BRIDGE_MONITOR, KernelWatch, ruleMonitor } from "#workers/agent/network/firewall/kernel-watch.ts";
-import { ROUTING_DELETIONS } from "#workers/agent/network/mesh/deletion-watch.ts";
+import { MonitorPrograms } from "#workers/agent/network/firewall/monitor-programs.ts";
+import { ROUTING_DELETIONS, TABLE_DELETIONS } from "#workers/agent/network/mesh/deletion-watch.ts";
 
 test("a new network interface triggers a firewall check only if it is davit's bridge or one of that bridge's ports", () => {
   const lines = [
@@ -31,6 +32,17 @@ test("deleting an nftables table or a rule in Docker's chain triggers a firewall
     "add element ip davit x { 10.0.0.1 }",
   ];
   expect(lines.map(ruleMonitor(new ForeignEdits()).isRelevant)).toEqual([true, true, false]);
+});
+
+test("the mesh is checked when its nftables table is deleted or events are lost, but not after other changes", () => {
+  const lines = [
+    "delete table ip davit_mesh",
+    "# ERROR: We lost some netlink events!",
+    "delete table ip davit",
+    "delete rule ip davit_mesh tunnel_guard handle 4",
+  ];
+  expect(lines.map(TABLE_DELETIONS.isRelevant)).toEqual([true, true, false, false]);
+  expect(TABLE_DELETIONS.argv).toEqual(ruleMonitor(new ForeignEdits()).argv);
 });
 
 const DELETION = "delete rule ip davit forward handle 7";
@@ -82,4 +94,19 @@ test("a monitor that keeps failing without output is restarted after longer and 
   await promise;
   watch.close();
   expect(delays).toEqual([1_000, 2_000, 4_000]);
+});
+
+test("watchers of the same command read one process, which runs on when one of them is closed", async () => {
+  const programs = new MonitorPrograms();
+  const watchProcessId = () => {
+    const { promise, resolve } = Promise.withResolvers<string>();
+    const monitor = { argv: ["sh", "-c", "echo $$"], isRelevant: (line: string) => (resolve(line), false) } as const;
+    const watch = new KernelWatch(monitor, createSystemClock(), () => undefined, programs);
+    watch.start();
+    onTestFinished(() => watch.close());
+    return { watch, processId: promise };
+  };
+  const [closed, first, second] = [watchProcessId(), watchProcessId(), watchProcessId()];
+  closed.watch.close();
+  expect(await first.processId).toBe(await second.processId);
 });

@@ -1,12 +1,12 @@
 // Watches the kernel for changes that affect davit's firewall rules: a ruleset flush, a firewall reload, Docker
-// recreating its chains, or a container joining the bridge. Each watcher runs one monitor process, which costs nothing
-// while idle. A watcher only signals that a check is needed, not what changed.
+// recreating its chains, or a container joining the bridge. Each watcher reads one monitor process, which needs no
+// processor time while idle. A watcher only signals that a check is needed, not what changed.
 
-import { type ChildProcess, spawn } from "node:child_process";
 import { backoffMs } from "#core/base/backoff.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import { BRIDGE } from "../../plan/base/types.ts";
 import { type ForeignEdits, MARKER_TABLE } from "./foreign-edits.ts";
+import { type MonitorCommand, MonitorPrograms } from "./monitor-programs.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 
 /**
@@ -23,12 +23,15 @@ const RESTART_DELAY_MS = 1_000;
 
 /** A command that prints one line per change, and a filter for the relevant lines. */
 export type Monitor = {
-  readonly argv: readonly [string, ...string[]];
+  readonly argv: MonitorCommand;
   /** Called once for each line, in order. */
   readonly isRelevant: (line: string) => boolean;
   /** Selects the lines that increase `changeCount`. Counting a line does not trigger a check. Default: all lines. */
   readonly isCounted?: (line: string) => boolean;
 };
+
+/** Prints all changes to nftables. The firewall and the mesh read the same process. */
+export const NFT_MONITOR: MonitorCommand = ["nft", "monitor"];
 
 const RULE_CHANGE_PATTERN = new RegExp(
   `^delete table ${FIREWALL_TABLE}\\b|^(add|delete) (table|chain|rule) \\S+ filter\\b.*DOCKER|^delete table|docker-bridges`,
@@ -41,7 +44,7 @@ const OWN_CHANGE_PATTERN = /^#|^\w+ (?!table )\w+ \w+ davit(_\w+)? /;
 export function ruleMonitor(foreignEdits: ForeignEdits): Monitor {
   const isMarker = (line: string): boolean => line.includes(MARKER_TABLE);
   return {
-    argv: ["nft", "monitor"],
+    argv: NFT_MONITOR,
     isRelevant: (line) => foreignEdits.read(line) || (RULE_CHANGE_PATTERN.test(line) && !isMarker(line)),
     isCounted: (line) => !OWN_CHANGE_PATTERN.test(line) && !isMarker(line),
   };
@@ -62,7 +65,9 @@ export class KernelWatch {
   readonly #monitor: Monitor;
   readonly #clock: Clock;
   readonly #onChange: () => void;
-  #process: ChildProcess | undefined;
+  readonly #programs: MonitorPrograms;
+  /** Set while the monitor runs. */
+  #stopListening: (() => void) | undefined;
   #timer: Timer | undefined;
   /** Time (since boot) of the first change that has not been reported yet. */
   #pendingSinceMs: number | undefined;
@@ -70,42 +75,39 @@ export class KernelWatch {
   #changeCount = 0;
   #exitsSinceOutput = 0;
 
-  constructor(monitor: Monitor, clock: Clock, onChange: () => void) {
+  constructor(monitor: Monitor, clock: Clock, onChange: () => void, programs = new MonitorPrograms()) {
     this.#monitor = monitor;
     this.#clock = clock;
     this.#onChange = onChange;
+    this.#programs = programs;
   }
 
   /** Increases with each change, and when changes may have been missed. Undefined while the monitor does not run. */
   get changeCount(): number | undefined {
-    return this.#process === undefined ? undefined : this.#changeCount;
+    return this.#stopListening === undefined ? undefined : this.#changeCount;
   }
 
   start(): void {
-    if (this.#process !== undefined || this.#isClosed) return;
-    const [program, ...args] = this.#monitor.argv;
-    const process = spawn(program, args, { stdio: ["ignore", "pipe", "ignore"] });
-    this.#process = process;
+    if (this.#stopListening !== undefined || this.#isClosed) return;
     this.#changeCount += 1;
-    let partialLine = "";
-    process.stdout.setEncoding("utf8").on("data", (text: string) => {
-      this.#exitsSinceOutput = 0;
-      const lines = (partialLine + text).split("\n");
-      partialLine = lines.pop() ?? "";
-      if (lines.some(this.#monitor.isCounted ?? (() => true))) this.#changeCount += 1;
-      if (lines.filter(this.#monitor.isRelevant).length > 0) this.#debounce();
-    });
-    process.on("error", () => undefined);
-    process.on("close", () => {
-      this.#process = undefined;
-      if (!this.#isClosed) this.#notifyAfter(backoffMs(RESTART_DELAY_MS, ++this.#exitsSinceOutput));
+    this.#stopListening = this.#programs.listen(this.#monitor.argv, {
+      onLines: (lines) => {
+        this.#exitsSinceOutput = 0;
+        if (lines.some(this.#monitor.isCounted ?? (() => true))) this.#changeCount += 1;
+        if (lines.filter(this.#monitor.isRelevant).length > 0) this.#debounce();
+      },
+      onExit: () => {
+        this.#stopListening = undefined;
+        this.#notifyAfter(backoffMs(RESTART_DELAY_MS, ++this.#exitsSinceOutput));
+      },
     });
   }
 
   close(): void {
     this.#isClosed = true;
     this.#timer?.cancel();
-    this.#process?.kill("SIGKILL");
+    this.#stopListening?.();
+    this.#stopListening = undefined;
   }
 
   #debounce(): void {

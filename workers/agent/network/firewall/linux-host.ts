@@ -14,6 +14,7 @@ import type { FirewallHost, RuleWatcher } from "./firewall-host.ts";
 import { ForeignEdits, OWN_TRANSACTION_MARKER } from "./foreign-edits.ts";
 import { parseForwardChains } from "./forward-filter.ts";
 import { BRIDGE_MONITOR, KernelWatch, type Monitor, ruleMonitor } from "./kernel-watch.ts";
+import { MonitorPrograms } from "./monitor-programs.ts";
 import { FIREWALL_TABLE, SERVICE_ROUTE_PROTOCOL } from "./names.ts";
 import type { NodeAddresses } from "./rule-inputs.ts";
 
@@ -40,10 +41,12 @@ const LOAD_TIMEOUT_MS = 30_000;
 export class LinuxFirewallHost implements FirewallHost {
   readonly #run: RunHostCommand;
   readonly #clock: Clock;
+  readonly #monitors: MonitorPrograms;
 
-  constructor(run: RunHostCommand, clock: Clock) {
+  constructor(run: RunHostCommand, clock: Clock, monitors = new MonitorPrograms()) {
     this.#run = run;
     this.#clock = clock;
+    this.#monitors = monitors;
   }
 
   loadRules(rules: string): Promise<string | undefined> {
@@ -206,7 +209,7 @@ export class LinuxFirewallHost implements FirewallHost {
   }
 
   #watch(monitor: Monitor, onChange: () => void): KernelWatch {
-    const watch = new KernelWatch(monitor, this.#clock, onChange);
+    const watch = new KernelWatch(monitor, this.#clock, onChange, this.#monitors);
     watch.start();
     return watch;
   }

@@ -5,7 +5,8 @@
 
 import type { Clock } from "#ports/clock.ts";
 import { FIRST_RULE_PRIORITY, LAST_RULE_PRIORITY, MESH_NFT_TABLE, ROUTE_PROTOCOL } from "../base/mesh-names.ts";
-import { KernelWatch, type Monitor } from "../firewall/kernel-watch.ts";
+import { KernelWatch, type Monitor, NFT_MONITOR } from "../firewall/kernel-watch.ts";
+import type { MonitorPrograms } from "../firewall/monitor-programs.ts";
 
 export const ROUTING_DELETIONS: Monitor = {
   argv: ["ip", "-4", "monitor", "rule", "route", "link", "address", "netconf"],
@@ -18,10 +19,10 @@ export const ROUTING_DELETIONS: Monitor = {
   },
 };
 
-const TABLE_DELETIONS: Monitor = {
-  // nft 1.1.3 rejects `monitor destroy tables` as a syntax error, so this also reports new tables.
-  argv: ["nft", "monitor", "tables"],
-  isRelevant: (line) => line.startsWith(`delete table ip ${MESH_NFT_TABLE}`),
+export const TABLE_DELETIONS: Monitor = {
+  argv: NFT_MONITOR,
+  // An error says that events were lost, and the deletion may be among them.
+  isRelevant: (line) => line.startsWith(`delete table ip ${MESH_NFT_TABLE}`) || line.startsWith("# ERROR"),
 };
 
 export type MeshWatcher = Pick<KernelWatch, "changeCount" | "close">;
@@ -30,9 +31,9 @@ export type MeshWatcher = Pick<KernelWatch, "changeCount" | "close">;
  * Calls `onDeletion` when a routing rule, a route or the nftables table of the mesh is deleted, even by the agent
  * itself. The calls end when the watcher is closed.
  */
-export function watchMeshDeletions(clock: Clock, onDeletion: () => void): MeshWatcher {
-  const routing = new KernelWatch(ROUTING_DELETIONS, clock, onDeletion);
-  const watches = [routing, new KernelWatch(TABLE_DELETIONS, clock, onDeletion)];
+export function watchMeshDeletions(clock: Clock, monitors: MonitorPrograms, onDeletion: () => void): MeshWatcher {
+  const routing = new KernelWatch(ROUTING_DELETIONS, clock, onDeletion, monitors);
+  const watches = [routing, new KernelWatch(TABLE_DELETIONS, clock, onDeletion, monitors)];
   for (const watch of watches) watch.start();
   return {
     get changeCount() {
