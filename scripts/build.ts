@@ -3,7 +3,7 @@
 // from the npm registry, outside the lockfile, so bun-runtimes.json pins their hashes. Usage: bun scripts/build.ts
 // [--target linux-x64]… [--out DIR]
 
-import { createHash } from "node:crypto";
+import { createHash, getCiphers } from "node:crypto";
 import { createReadStream, existsSync } from "node:fs";
 import { chmod, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { isBuiltin } from "node:module";
@@ -44,6 +44,22 @@ const withoutNativeParts: Bun.BunPlugin = {
     builder.onResolve({ filter }, ({ path }) => ({ path, namespace: "left-out" }));
     builder.onLoad({ filter: /./, namespace: "left-out" }, ({ path }) => ({
       contents: `throw new Error("${path} is not part of davit")`,
+      loader: "js",
+    }));
+  },
+};
+
+/**
+ * Leaves out ssh2's WebAssembly for the cipher chacha20-poly1305, as long as Bun lacks ChaCha20. ssh2 then never offers
+ * that cipher, but would still compile the module on import, which costs each process several MiB.
+ */
+const withoutUnusableCipher: Bun.BunPlugin = {
+  name: "without the unusable cipher",
+  setup(builder) {
+    if (getCiphers().includes("chacha20")) return;
+    builder.onLoad({ filter: /\/ssh2\/lib\/protocol\/crypto\/poly1305\.js$/ }, () => ({
+      contents: `const refuse = () => { throw new Error("Poly1305 is not part of davit") };
+module.exports = async () => ({ _malloc: () => 0, cwrap: () => refuse });`,
       loader: "js",
     }));
   },
@@ -131,7 +147,7 @@ async function compile(target: Target, unfinished: string, licenses: string): Pr
     compile: { target: target.bunTarget, outfile: unfinished, ...AUTOLOAD },
     // Otherwise packages that use these variables would embed the build path, and the build would not be reproducible.
     define: { __dirname: '"/davit"', __filename: '"/davit/davit.js"' },
-    plugins: [withoutNativeParts, withPage(page.assets)],
+    plugins: [withoutNativeParts, withoutUnusableCipher, withPage(page.assets)],
     metafile: true,
     throw: false,
   });
