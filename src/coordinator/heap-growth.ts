@@ -1,12 +1,18 @@
-// Limits how far the heap grows between two garbage collections. On a host with 16 GiB or more, Bun lets it grow to
-// three times the live data, so most of a busy coordinator's memory would be garbage. Bun reads these settings only from
-// the environment at start-up. They are not in the systemd unit, which outlives upgrades, because Bun refuses to start
-// with a setting that its version does not know.
+// Limits how far the coordinator's memory grows, through garbage and through compiled code. Bun reads these settings only
+// from the environment at start-up. They are not in the systemd unit, which outlives upgrades, because Bun refuses to
+// start with a setting that its version does not know.
 
 import process from "node:process";
 
-/** Both mean 1.6 times the live data: the first on hosts with 16 GiB or more, the second on smaller ones. */
-const SETTINGS = { BUN_JSC_heapGrowthMaxIncrease: "0.6", BUN_JSC_smallHeapGrowthFactor: "1.6" };
+const SETTINGS = {
+  // On a host with 16 GiB or more, Bun lets the heap grow to three times the live data, so most of a busy coordinator's
+  // memory would be garbage. Both mean 1.6 times: the first on such hosts, the second on smaller ones.
+  BUN_JSC_heapGrowthMaxIncrease: "0.6",
+  BUN_JSC_smallHeapGrowthFactor: "1.6",
+  // A function is compiled after about 300 calls instead of 30. Otherwise code that runs only at the start takes 5 MiB.
+  BUN_JSC_thresholdForJITAfterWarmUp: "5000",
+  BUN_JSC_thresholdForJITSoon: "1000",
+};
 
 /**
  * Starts this program again with the settings, in the same process. So call it before anything else. Values that the

@@ -21,6 +21,8 @@ console.log(JSON.stringify({
 }));
 `;
 
+const JIT_SETTINGS = ["BUN_JSC_thresholdForJITAfterWarmUp=5000", "BUN_JSC_thresholdForJITSoon=1000"];
+
 function run(env: Record<string, string>): { readonly pid: number; readonly seen: unknown } {
   const folder = mkdtempSync(join(tmpdir(), "davit-heap-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
@@ -37,13 +39,13 @@ test("a program that limits its heap keeps its process ID, arguments, input and 
     args: ["--no-install", "up", "two words", ""],
     input: "key",
     other: "kept",
-    settings: ["BUN_JSC_heapGrowthMaxIncrease=0.6", "BUN_JSC_smallHeapGrowthFactor=1.6"],
+    settings: ["BUN_JSC_heapGrowthMaxIncrease=0.6", "BUN_JSC_smallHeapGrowthFactor=1.6", ...JIT_SETTINGS],
     inherited: [],
   });
 });
 
 test("a user's own setting for the growth of the heap is kept", () => {
   expect(run({ BUN_JSC_heapGrowthMaxIncrease: "2" }).seen).toMatchObject({
-    settings: ["BUN_JSC_heapGrowthMaxIncrease=2", "BUN_JSC_smallHeapGrowthFactor=1.6"],
+    settings: ["BUN_JSC_heapGrowthMaxIncrease=2", "BUN_JSC_smallHeapGrowthFactor=1.6", ...JIT_SETTINGS],
   });
 });
