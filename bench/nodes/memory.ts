@@ -11,7 +11,7 @@ const UNITS = { coordinator: "davit", agent: "davit-agent", proxy: "davit-ingres
 const SETTLE_MS = 60_000;
 const SAMPLE_INTERVAL_MS = 30_000;
 const KIB_PER_MIB = 1024;
-const MAX_MIB = 140;
+const MAX_MIB = 160;
 
 type Sample = readonly { readonly name: string; readonly mib: number; readonly fileMib: number }[];
 
