@@ -67,6 +67,11 @@ const RETRIES = 14;
  */
 const UPLOAD_WINDOW_BYTES = 1024 * 1024;
 /**
+ * Enough for the TLS sessions of about the last thousand connections. The default of 20,000 takes 4 MiB more on every
+ * node. With TLS 1.3, a visitor whose session has gone needs no further round trip.
+ */
+const TLS_CACHE_BLOCKS = 4_000;
+/**
  * Parsed by access-log.ts: client, service, host, request, status, bytes, ms to the first byte, total ms, the
  * container's address.
  */
@@ -162,6 +167,7 @@ function renderProcessSettings(signature: string | undefined): string {
   tune.h2.fe.initial-window-size ${UPLOAD_WINDOW_BYTES}
 .endif
   tune.pattern.cache-size 0
+  tune.ssl.cachesize ${TLS_CACHE_BLOCKS}
   ssl-default-bind-options ssl-min-ver TLSv1.2 no-tls-tickets`;
 }
 
