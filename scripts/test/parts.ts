@@ -96,7 +96,7 @@ export const PARTS: readonly Part[] = [
     "test/lab/access/confined-with-admin.*",
     "test/lab/backups/{volume-backup,volume-lost-backups,volume-moments,volume-pending-restore,volume-trials}.*",
     "test/lab/backups/{pause-behind-traefik,pauses}.*",
-    "test/lab/cluster/coordinator-restore.*",
+    "test/lab/cluster/{coordinator-restore,shared-binary}.*",
     "test/lab/functions/{function-restore,function-updates}.*",
     "test/lab/images/{intended-release,pipeline}.*",
     "test/lab/network/{balancer,crashing-request,haproxy,network-ingress,port-80-taken,proxy-rules}.*",

@@ -42,6 +42,8 @@ export const PAIR_MEMBER_SOCKET = `${RUNTIME_DIR}-member.sock`;
 export const DEBIAN_BINARY_PATH = "/usr/lib/davit/davit";
 /** The binary of a coordinator that `davit install` set up. */
 export const INSTALLED_BINARY = "/usr/local/bin/davit";
+/** Its path if INSTALLED_BINARY is a symbolic link. That belongs to another installer, usually npm. */
+export const FALLBACK_BINARY = "/usr/local/lib/davit-coordinator/davit";
 /** The data directory of a coordinator that `davit install` set up. */
 export const INSTALLED_DATA_DIR = "/var/lib/davit-coordinator";
 export const INSTALLED_SOCKET = `${INSTALLED_DATA_DIR}/davit.sock`;

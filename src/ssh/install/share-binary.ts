@@ -3,12 +3,12 @@
 // touched. Installations replace a binary by renaming, and so an upgrade of one name leaves the other alone.
 
 import type { HostCommands } from "#ports/host-shell.ts";
-import { AGENT_BINARY, DEBIAN_BINARY_PATH, INSTALLED_BINARY } from "../base/paths.ts";
+import { AGENT_BINARY, DEBIAN_BINARY_PATH, FALLBACK_BINARY, INSTALLED_BINARY } from "../base/paths.ts";
 import { scriptArgv } from "../base/script.ts";
 import shareScript from "./share-binary.sh" with { type: "text" };
 
 /** A coordinator in another place keeps its own file: a later `chown -R` there would give away what root runs. */
-const SHARED_COORDINATOR_BINARIES: readonly string[] = [INSTALLED_BINARY, DEBIAN_BINARY_PATH];
+const SHARED_COORDINATOR_BINARIES: readonly string[] = [INSTALLED_BINARY, FALLBACK_BINARY, DEBIAN_BINARY_PATH];
 
 /** The script compares two files of 140 MB, which is slow on a busy host. */
 const SHARE_TIMEOUT_MS = 180_000;

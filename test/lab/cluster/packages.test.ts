@@ -109,7 +109,7 @@ test("the Debian package takes over a coordinator set up by davit install, and k
   await lab.on(OTHER, "ln -s ../lib/node_modules/davit/bin/davit.mjs /usr/local/bin/davit");
   await lab.on(OTHER, "/root/davit install --data-dir /srv/davit --listen off");
   expect(await lab.on(OTHER, "readlink /usr/local/bin/davit; systemctl show -p ExecStart davit")).toMatch(
-    /davit\.mjs\n.*path=\/usr\/local\/lib\/davit\/davit /,
+    /davit\.mjs\n.*path=\/usr\/local\/lib\/davit-coordinator\/davit /,
   );
   await lab.on(OTHER, "rm /usr/local/bin/davit && /root/davit install");
   const clusterOf = async (): Promise<string | undefined> => {

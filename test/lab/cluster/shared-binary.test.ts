@@ -3,9 +3,10 @@
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { NodeView } from "#contract/nodes/nodes.ts";
-import { AGENT_BINARY, AGENT_DIR, INSTALLED_BINARY } from "#ssh/base/paths.ts";
+import { AGENT_BINARY, AGENT_DIR, FALLBACK_BINARY, INSTALLED_BINARY } from "#ssh/base/paths.ts";
 import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
+import { buildOldVersion } from "../harness/old-version.ts";
 import { processAndBinaryOf, runsOneFile } from "../harness/running-binary.ts";
 
 const HOST = "n1";
@@ -90,3 +91,29 @@ test("the agent still starts after the coordinator is uninstalled", async () => 
   await lab.on(HOST, `systemctl disable --now davit && rm ${INSTALLED_BINARY}* /etc/systemd/system/davit.service`);
   expect(await lab.on(HOST, "systemctl restart davit-agent && systemctl is-active davit-agent")).toBe("active");
 });
+
+test("beside npm's link, the coordinator leaves the agent's path that 0.5.0 gave it, and so outlasts davit node rm", async () => {
+  await lab.destroy(HOST);
+  await lab.add(HOST, "ready");
+  await lab.copy(lab.identityPath, HOST, "/root/.ssh/id_ed25519");
+  await lab.copy(await buildOldVersion("0.5.0"), HOST, "/opt/npm/davit");
+  await lab.on(HOST, `ln -s /opt/npm/davit ${INSTALLED_BINARY}`);
+  await davit("install");
+  await davit(`node add root@${lab.ip(HOST)} --accept-host-key`);
+  await lab.copy(BINARY, HOST, "/opt/npm/davit");
+  await davit("install");
+  const versionOf = (path: string): Promise<string> => lab.on(HOST, `${path} --version`);
+  expect([await versionOf(AGENT_BINARY), await versionOf(`${FALLBACK_BINARY}.previous`)]).toEqual([
+    expect.stringContaining("0.5.0"),
+    expect.stringContaining("0.5.0"),
+  ]);
+  await davit("upgrade --yes");
+  expect(await runsOneFile(lab, HOST)).toBe(true);
+  await davit(`node rm ${HOST} --yes`);
+  await waitUntil(
+    "the agent is removed",
+    60_000,
+    async () => (await lab.shell(HOST, `ls ${AGENT_DIR}`)).exitCode !== 0,
+  );
+  expect(await lab.on(HOST, "systemctl restart davit && systemctl is-active davit")).toBe("active");
+}, 300_000);

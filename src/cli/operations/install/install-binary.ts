@@ -15,15 +15,12 @@ import {
 import { basename, dirname, join } from "node:path";
 import { DavitError } from "#core/base/errors.ts";
 import { renameDurably } from "#disk/sync.ts";
-import { INSTALLED_BINARY } from "#ssh/base/paths.ts";
+import { readFileOrEmpty } from "#ssh/base/local-file.ts";
+import { AGENT_BINARY, FALLBACK_BINARY, INSTALLED_BINARY } from "#ssh/base/paths.ts";
 import { type CliContext, printResult } from "../../base/context.ts";
+import { UNIT_PATH } from "./service.ts";
 import { DEBIAN_BINARY_PATH } from "./unit.ts";
 
-/**
- * The install path if the default path is a symlink. A symlink means that another installer, usually npm, owns the
- * default path.
- */
-const FALLBACK_PATH = "/usr/local/lib/davit/davit";
 const AGENT_BINARY_PATTERN = /^davit-linux-(x64|arm64)$/;
 
 /** Installs the running binary, and returns the path that the service must start. */
@@ -40,14 +37,28 @@ export function installBinary(context: CliContext): string {
     );
   const path =
     lstatSync(INSTALLED_BINARY, { throwIfNoEntry: false })?.isSymbolicLink() === true
-      ? FALLBACK_PATH
+      ? FALLBACK_BINARY
       : INSTALLED_BINARY;
+  if (readFileOrEmpty(UNIT_PATH).includes(`ExecStart=${AGENT_BINARY} `)) keepEarlierBinaries(path);
   copyBinary(context, runningBinary, path);
   const agentBinaries = readdirSync(dirname(runningBinary)).filter(
     (name) => AGENT_BINARY_PATTERN.test(name) && name !== basename(runningBinary),
   );
   for (const name of agentBinaries) copyBinary(context, join(dirname(runningBinary), name), join(dirname(path), name));
   return path;
+}
+
+/**
+ * Versions before 0.6.0 had the agent's path as their fallback. Their binaries get a place at the new path, so that
+ * `davit upgrade --back` finds them.
+ */
+function keepEarlierBinaries(path: string): void {
+  mkdirSync(dirname(path), { recursive: true });
+  for (const suffix of [".previous", ""])
+    if (existsSync(AGENT_BINARY + suffix) && !existsSync(path + suffix)) {
+      copyFileSync(AGENT_BINARY + suffix, `${path}.new`);
+      renameDurably(`${path}.new`, path + suffix);
+    }
 }
 
 /** Copies one binary atomically. The previous binary is kept next to it, for `davit upgrade --back`. */
@@ -73,7 +84,7 @@ function hasSameContent(path: string, otherPath: string): boolean {
  * `unitText` is the text of the systemd unit that started them.
  */
 export function removeInstalledBinaries(context: CliContext, unitText: string): void {
-  const path = [INSTALLED_BINARY, FALLBACK_PATH].find((candidate) => unitText.includes(`ExecStart=${candidate} `));
+  const path = [INSTALLED_BINARY, FALLBACK_BINARY].find((candidate) => unitText.includes(`ExecStart=${candidate} `));
   if (path === undefined) return;
   const names = readdirSync(dirname(path)).filter((name) => /^davit(-linux-(x64|arm64))?(\.previous)?$/.test(name));
   for (const name of names) rmSync(join(dirname(path), name));
