@@ -152,6 +152,7 @@ function createCoordinator(
     epoch,
     onFatalError,
     dialer: links,
+    isLoginQueued: (node) => pair.network.sharedSsh.dialPolicy.isLoginQueued(node),
     confirmPrimary: () => pair.member.confirmPrimary(),
     hasLayers: (image) => blobs.hasLayersOf(image),
     hasStandby: () => pair.member.hasStandby,

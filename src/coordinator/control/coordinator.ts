@@ -44,6 +44,8 @@ export type CoordinatorInput = Adapters & {
   readonly queue: CommitQueue;
   readonly epochHistory: EpochHistory;
   readonly dialer: AgentDialer<Node>;
+  /** Whether the node's host has answered, and the login waits for the dialer's limit on concurrent logins. */
+  readonly isLoginQueued?: (node: Node) => boolean;
   readonly reconnectPolicy: ReconnectPolicy;
   readonly trust: AgentAuth;
   readonly confirmPrimary?: ConfirmPrimary | undefined;
@@ -124,6 +126,8 @@ export class Coordinator {
     this.#sessions = this.#createSessions();
     this.#presence = new PresenceController(context, {
       probeViaPeers: (id) => this.#sessions.probeThrough(id),
+      dialAtOnce: (id) => this.#sessions.dialAtOnce(id),
+      waitsForCoordinator: (id) => this.#sessions.waitsForCoordinator(id),
       isShuttingDown: (id) => this.#shuttingDownNodes.ids.has(id),
       isAnswerOverdue: (id) => this.#sessions.isAnswerOverdue(id),
       refusesCoordinator: (id) => this.refusalReasonOf(id) !== undefined,
@@ -356,6 +360,7 @@ export class Coordinator {
     const { queue, epochHistory, clock, random, log, dialer, reconnectPolicy, trust, decrypt } = this.#input;
     return new Sessions({
       dialer,
+      isLoginQueued: this.#input.isLoginQueued,
       random,
       reconnectMs: reconnectPolicy,
       state: () => queue.state,

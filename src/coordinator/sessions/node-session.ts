@@ -122,18 +122,25 @@ export class NodeSession {
     this.#context = context;
   }
 
-  /** Opens a session on a new stream. Closes the stream if the handshake fails. The result may be closed already. */
-  static async open(node: Node, stream: ControlStream, context: SessionContext): Promise<NodeSession> {
+  /**
+   * Opens a session on a new stream. Closes the stream if the handshake fails. The result may be closed already.
+   * `awaitOwnStep` is given each step for which the agent waits.
+   */
+  static async open(
+    node: Node,
+    stream: ControlStream,
+    context: SessionContext,
+    awaitOwnStep = (step: Promise<void>): Promise<void> => step,
+  ): Promise<NodeSession> {
     const session = new NodeSession(node, stream, context);
     const reader = new HandshakeReader(stream, context.clock, leaseMsOf(node));
     try {
       const challenge = await reader.next("challenge");
-      await session.#answerChallenge(challenge);
+      await awaitOwnStep(session.#answerChallenge(challenge));
       const welcome = await reader.next("welcome");
       session.#createSenders(welcome);
-      await session.#checkWelcome(welcome);
+      await awaitOwnStep(session.#checkWelcome(welcome));
     } catch (error) {
-      reader.cancelTimeout();
       stream.close(reasonOf(error));
       if (reader.refusal?.code === "forked_history")
         context.events.onRefused(

@@ -12,6 +12,7 @@ import {
   type LeaseHolder,
   type LeaseTable,
   indirectProbeFailed,
+  isAnyNodeMissing,
   unresponsiveMsOf,
   startLeases,
   steadyContactMsOf,
@@ -21,6 +22,7 @@ import type { Change, EventDraft } from "#core/model/records.ts";
 import { findCluster, type Presence, type State } from "#core/model/world.ts";
 import type { Timer } from "#ports/clock.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import { LoopLoad } from "./loop-load.ts";
 import { nodeEvent } from "./report-batcher.ts";
 
 /**
@@ -34,6 +36,10 @@ const SAVE_RETRY_MS = 1_000;
 export type PresenceControllerInput = {
   /** Tries to reach a silent node through other nodes. Resolves with true if the node is connected afterwards. */
   readonly probeViaPeers: (id: NodeId) => Promise<boolean>;
+  /** Connects to a disconnected node without any delay. */
+  readonly dialAtOnce?: (id: NodeId) => void;
+  /** True while a connection to the node waits for the coordinator, not for the node. */
+  readonly waitsForCoordinator?: (id: NodeId) => boolean;
   /** True if the node's host announced a normal shutdown. */
   readonly isShuttingDown: (id: NodeId) => boolean;
   /** True if the node responds but refuses this coordinator. */
@@ -46,6 +52,7 @@ export type PresenceControllerInput = {
 
 export class PresenceController extends Controller {
   readonly #input: PresenceControllerInput;
+  readonly #load: LoopLoad;
   #leases: LeaseTable;
   #presence: ReadonlyMap<NodeId, Presence> = new Map();
   #connecting: ReadonlySet<NodeId> = new Set();
@@ -57,12 +64,14 @@ export class PresenceController extends Controller {
   constructor(context: ControllerContext, input: PresenceControllerInput) {
     super(context, { name: "leases", firstRunAfterMs: TICK_MS, retryMs: TICK_MS });
     this.#input = input;
+    this.#load = new LoopLoad(context.clock);
     this.#leases = startLeases(context.queue.state.node.values(), context.clock.bootMs());
   }
 
   /** Evaluates presence immediately, because the other controllers need it in their first run. */
   override start(): void {
     super.start();
+    this.#load.expectTimer(TICK_MS);
     this.#evaluate();
   }
 
@@ -73,6 +82,9 @@ export class PresenceController extends Controller {
 
   protected override reconcile(): NextRunMs {
     this.#evaluate();
+    this.#load.expectTimer(TICK_MS);
+    // Otherwise an idle coordinator would wake twice as often.
+    if (isAnyNodeMissing(this.#leases)) this.#load.timeTurn();
     return TICK_MS;
   }
 
@@ -140,9 +152,12 @@ export class PresenceController extends Controller {
     const nodes = [...queue.state.node.values()];
     const deadNodeIds = new Set(nodes.filter((node) => node.confirmedDeadAtMs !== undefined).map((node) => node.id));
     const wasSuspended = this.#leases.failoverSuspended;
-    const tick = tickLeases(this.#leases, nodes, deadNodeIds, clock.bootMs(), this.#input.isAnswerOverdue);
+    const { isAnswerOverdue, waitsForCoordinator, dialAtOnce } = this.#input;
+    const observations = { isAnswerOverdue, waitsForCoordinator, isBusy: this.#load.isBusy };
+    const tick = tickLeases(this.#leases, nodes, deadNodeIds, clock.bootMs(), observations);
     this.#leases = tick.table;
     for (const id of tick.nodesToProbe) void this.#probe(id);
+    for (const id of tick.nodesToDial) dialAtOnce?.(id);
     const changed = [...tick.presence].filter(([id, presence]) => this.#presence.get(id) !== presence);
     // Keep the same map while nothing changes, because the planner compares it by identity.
     if (changed.length > 0 || tick.presence.size !== this.#presence.size) this.#presence = tick.presence;
@@ -163,7 +178,7 @@ export class PresenceController extends Controller {
     const isReachable = await this.#input.probeViaPeers(id).catch(() => false);
     if (isReachable) return;
     this.#leases = indirectProbeFailed(this.#leases, id);
-    this.#evaluate();
+    this.#scheduleEvaluation();
   }
 
   /**

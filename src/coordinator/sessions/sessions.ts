@@ -42,10 +42,14 @@ type NodeConnection = {
   attempt: number;
   timer: Timer | undefined;
   isDialing: boolean;
+  /** The number of handshakes in which the agent has answered, and the next step is the coordinator's. */
+  ownStepCount: number;
 };
 
 export type SessionsInput = {
   readonly dialer: AgentDialer<Node>;
+  /** Whether the node's host has answered, and the login waits for the dialer's limit on concurrent logins. */
+  readonly isLoginQueued?: ((node: Node) => boolean) | undefined;
   readonly random: Random;
   readonly reconnectMs: ReconnectPolicy;
   readonly state: () => State;
@@ -104,6 +108,7 @@ export class Sessions {
           attempt: 0,
           timer: undefined,
           isDialing: false,
+          ownStepCount: 0,
         });
         this.#scheduleDial(node.id);
       } else if (connection.node !== node) {
@@ -143,6 +148,22 @@ export class Sessions {
   retry(id: NodeId): void {
     const connection = this.#connections.get(id);
     if (connection !== undefined && connection.session === undefined) this.#retryNow(connection);
+  }
+
+  /** Unlike `retry`, it does not spread the attempts of many nodes, and the backoff continues afterwards. */
+  dialAtOnce(id: NodeId): void {
+    const connection = this.#connections.get(id);
+    if (connection === undefined) return;
+    connection.timer?.cancel();
+    connection.timer = undefined;
+    void this.#dial(connection);
+  }
+
+  /** True while a new connection to the node waits for the coordinator, not for the node. */
+  waitsForCoordinator(id: NodeId): boolean {
+    const connection = this.#connections.get(id);
+    if (connection === undefined) return false;
+    return connection.ownStepCount > 0 || this.#input.isLoginQueued?.(connection.node) === true;
   }
 
   /** Returns error messages about assignments that cannot be sent to a connected node. */
@@ -207,9 +228,11 @@ export class Sessions {
     if (connection === undefined) return false;
     // The direct connection may work again by now.
     if (connection.session === undefined) this.#retryNow(connection);
-    const relayConnections = [...this.#connections.values()]
+    const relayConnections = this.#connections
+      .values()
       .filter((other) => other.session !== undefined && canReach(other.node, connection.node))
-      .slice(0, isEdgeNode(connection.node) ? Infinity : MAX_INDIRECT_PROBES);
+      .take(isEdgeNode(connection.node) ? Infinity : MAX_INDIRECT_PROBES)
+      .toArray();
     const sessionBefore = connection.session;
     const probes = relayConnections.map(async (other) => {
       const stream = await this.#input.dialer.openControlStream(connection.node, other.node);
@@ -286,7 +309,10 @@ export class Sessions {
 
   /** Opens a session on a stream and closes the node's previous session. The agent closes the previous session too. */
   async #openSession(connection: NodeConnection, stream: ControlStream): Promise<void> {
-    const session = await NodeSession.open(connection.node, stream, this.#context);
+    const session = await NodeSession.open(connection.node, stream, this.#context, (step) => {
+      connection.ownStepCount += 1;
+      return step.finally(() => (connection.ownStepCount -= 1));
+    });
     if (session.closeReason !== undefined) {
       // Its report may have overwritten a newer one of the open session. An agent repeats that only in a new handshake.
       connection.session?.close("an overlapping connection has ended");

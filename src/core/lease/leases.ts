@@ -3,6 +3,7 @@
 // the main site's nodes are silent, failover is suspended and no node counts as lost. The coordinator measures a lease
 // from the arrival of the heartbeat. The agent measures from the moment of sending, so the agent's lease expires first
 // (Gray and Cheriton, 1989). After the coordinator starts, resumes or stalls, every node gets a full lease again.
+// Time in which the coordinator's own work keeps it from hearing a node does not count against that node.
 // All times are milliseconds on the coordinator's boot clock. The functions are pure, except that they
 // update single rows of the caller's table in place, because a thousand nodes send 500 heartbeats per second.
 
@@ -31,6 +32,16 @@ export const INDIRECT_PROBE_GRACE_MS = 1_000;
 const EDGE_PROBE_INTERVAL_MS = 10_000;
 /** The time in which the coordinator finds an edge node whose link has returned: one probe interval and a slow login. */
 const EDGE_RECONNECT_MS = EDGE_PROBE_INTERVAL_MS + 10_000;
+/**
+ * The most time of one silence that is put down to the coordinator's own delay. Without a limit, a coordinator that is
+ * always busy would never replace the tasks of a dead node.
+ */
+export const MAX_OWN_DELAY_MS = 60_000;
+/**
+ * A disconnected node is dialled this long before its lease expires, whatever the backoff says. That is enough for a
+ * login in the main site.
+ */
+const LAST_DIAL_MS = 500;
 
 export type IndirectProbe = "none" | "pending" | "failed";
 
@@ -51,6 +62,21 @@ export type NodeLease = {
   readonly probedAtMs?: number;
   /** The node has sent no heartbeat since it joined, or since the coordinator started, stalled or resumed failover. */
   readonly isConnecting?: true;
+  /** How much of the time since `renewedAtMs` the coordinator could not hear the node because of its own work. */
+  readonly ownDelayMs?: number;
+  /** How often the node got a full lease again since its last heartbeat, although most other nodes were heard. */
+  readonly restartCount?: number;
+  readonly hadLastDial?: true;
+};
+
+/** What the coordinator knows beyond the heartbeats. */
+export type LeaseObservations = {
+  /** Whether an edge node has failed to confirm an update. */
+  readonly isAnswerOverdue?: ((id: NodeId) => boolean) | undefined;
+  /** The coordinator has so much work that it reads its connections late. */
+  readonly isBusy?: boolean;
+  /** Whether a connection to the node waits for the coordinator, not for the node. */
+  readonly waitsForCoordinator?: ((id: NodeId) => boolean) | undefined;
 };
 
 export type LeaseTable = {
@@ -64,6 +90,8 @@ export type LeaseTick = {
   readonly presence: ReadonlyMap<NodeId, Presence>;
   /** Silent nodes that are due for a probe through another node. */
   readonly nodesToProbe: readonly NodeId[];
+  /** Disconnected nodes whose lease is about to expire. */
+  readonly nodesToDial: readonly NodeId[];
   /**
    * Nodes whose first heartbeat is still expected. Placement waits for them, so even a node with a longer lease stays
    * in this set for at most LEASE_MS.
@@ -99,6 +127,11 @@ export function heartbeatReceived(table: LeaseTable, node: LeaseHolder, bootMs: 
 export function steadyContactMsOf({ nodes }: LeaseTable, id: NodeId): number {
   const lease = nodes.get(id);
   return lease?.steadySinceMs === undefined ? 0 : lease.renewedAtMs - lease.steadySinceMs;
+}
+
+/** Whether a node is disconnected or is being probed, so that hearing it again takes a new connection. */
+export function isAnyNodeMissing({ nodes }: LeaseTable): boolean {
+  return nodes.values().some(({ isConnected, indirectProbe }) => !isConnected || indirectProbe !== "none");
 }
 
 /** Whether a node has a `formerLeaseMs` that is no longer needed, because its present lease lasts at least as long. */
@@ -142,27 +175,30 @@ function isStalled({ lastTickMs }: LeaseTable, bootMs: number): boolean {
 /**
  * Updates the presence of all nodes. Call it at least every HEARTBEAT_INTERVAL_MS: after a longer gap every node gets a
  * full lease again. `holders` lists the nodes to track, in any order. `deadNodeIds` holds the nodes that an operator
- * confirmed dead; they do not count as silent. `isAnswerOverdue` says whether an edge node has failed to confirm an update.
+ * confirmed dead; they do not count as silent.
  */
 export function tickLeases(
   previousTable: LeaseTable,
   holders: readonly LeaseHolder[],
   deadNodeIds: ReadonlySet<NodeId>,
   bootMs: number,
-  isAnswerOverdue: (id: NodeId) => boolean = () => false,
+  { isAnswerOverdue = () => false, isBusy = false, waitsForCoordinator = () => false }: LeaseObservations = {},
 ): LeaseTick {
-  const stalled = isStalled(previousTable, bootMs);
   const nodes = new Map<NodeId, NodeLease>();
   for (const node of holders) {
     const lease = previousTable.nodes.get(node.id) ?? initialLease(node, bootMs);
-    nodes.set(node.id, stalled ? restartLease(node, lease, bootMs) : lease);
+    const isDelayed = isBusy || waitsForCoordinator(node.id);
+    nodes.set(node.id, isDelayed ? withOwnDelay(lease, previousTable.lastTickMs, bootMs) : lease);
   }
+  if (isStalled(previousTable, bootMs)) restartLeases(holders, nodes, deadNodeIds, bootMs, () => true);
 
   const failoverSuspended = areMostUnresponsive(holders, nodes, deadNodeIds, bootMs);
-  if (previousTable.failoverSuspended && !failoverSuspended) renewUnresponsiveLeases(holders, nodes, bootMs);
+  const isResumed = previousTable.failoverSuspended && !failoverSuspended;
+  if (isResumed) restartLeases(holders, nodes, deadNodeIds, bootMs, (lease) => isUnresponsive(lease, bootMs));
 
   const presence = new Map<NodeId, Presence>();
   const nodesToProbe: NodeId[] = [];
+  const nodesToDial: NodeId[] = [];
   const connecting = new Set<NodeId>();
   for (const node of holders) {
     const { id } = node;
@@ -170,14 +206,52 @@ export function tickLeases(
     const unresponsiveMs = bootMs - lease.renewedAtMs;
     if (lease.isConnecting === true && unresponsiveMs < LEASE_MS && !deadNodeIds.has(id)) connecting.add(id);
     const isOverdue = isEdgeNode(node) && (isHeartbeatOverdue(lease, unresponsiveMs) || isAnswerOverdue(id));
-    if (isProbeDue(node, lease, bootMs, isOverdue)) {
+    // A probe would only lengthen the queue in which the node waits.
+    if (isProbeDue(node, lease, bootMs, isOverdue) && !waitsForCoordinator(id)) {
       nodesToProbe.push(id);
       nodes.set(id, { ...lease, indirectProbe: "pending", probedAtMs: bootMs });
+    } else if (isLastDialDue(node, lease, bootMs)) {
+      nodesToDial.push(id);
+      nodes.set(id, { ...lease, hadLastDial: true });
     }
-    const byLease = presenceOf(node, nodes.get(id) ?? lease, unresponsiveMs, failoverSuspended);
-    presence.set(id, byLease === "ready" && isOverdue ? "silent" : byLease);
+    const byLease = presenceOf(node, nodes.get(id) ?? lease, countedSilenceMs(lease, bootMs), failoverSuspended);
+    // The agent's own lease expires on time, whoever caused the delay.
+    const isLate = isOverdue || unresponsiveMs >= lease.durationMs;
+    presence.set(id, byLease === "ready" && isLate ? "silent" : byLease);
   }
-  return { table: { nodes, failoverSuspended, lastTickMs: bootMs }, presence, nodesToProbe, connecting };
+  return { table: { nodes, failoverSuspended, lastTickMs: bootMs }, presence, nodesToProbe, nodesToDial, connecting };
+}
+
+function withOwnDelay(lease: NodeLease, fromMs: number, untilMs: number): NodeLease {
+  const ownDelayMs = (lease.ownDelayMs ?? 0) + untilMs - Math.max(fromMs, lease.renewedAtMs);
+  return { ...lease, ownDelayMs: Math.min(ownDelayMs, MAX_OWN_DELAY_MS) };
+}
+
+/** Returns the part of a node's silence that counts against it. */
+function countedSilenceMs({ renewedAtMs, ownDelayMs = 0 }: NodeLease, bootMs: number): number {
+  return bootMs - renewedAtMs - ownDelayMs;
+}
+
+/**
+ * Gives the chosen nodes a full lease again. A coordinator that stalls again and again must still find a dead node. So
+ * each restart stands for one missed heartbeat, and they end when those add up to the lease and MAX_OWN_DELAY_MS. A
+ * restart says nothing about a node if most others were not heard either.
+ */
+function restartLeases(
+  holders: readonly LeaseHolder[],
+  nodes: Map<NodeId, NodeLease>,
+  deadNodeIds: ReadonlySet<NodeId>,
+  bootMs: number,
+  isChosen: (lease: NodeLease) => boolean,
+): void {
+  const areMostUnheard = holdsForMost(holders, deadNodeIds, (id) => nodes.get(id)?.isConnecting === true);
+  for (const node of holders) {
+    const lease = nodes.get(node.id);
+    if (lease === undefined || !isChosen(lease)) continue;
+    const { restartCount = 0 } = lease;
+    if (restartCount * HEARTBEAT_INTERVAL_MS >= lease.durationMs + MAX_OWN_DELAY_MS) continue;
+    nodes.set(node.id, { ...restartLease(node, lease, bootMs), restartCount: restartCount + (areMostUnheard ? 0 : 1) });
+  }
 }
 
 /**
@@ -187,7 +261,7 @@ export function tickLeases(
 function restartLease(node: LeaseHolder, lease: NodeLease, bootMs: number): NodeLease {
   const isReady = isEdgeNode(node) && lease.isConnected && bootMs - lease.renewedAtMs < lease.durationMs;
   return isReady
-    ? { ...lease, renewedAtMs: bootMs, steadySinceMs: bootMs, indirectProbe: "none" }
+    ? { ...lease, renewedAtMs: bootMs, steadySinceMs: bootMs, indirectProbe: "none", ownDelayMs: 0 }
     : initialLease(node, bootMs);
 }
 
@@ -204,8 +278,14 @@ function isProbeDue(node: LeaseHolder, lease: NodeLease, bootMs: number, isOverd
   if (!isOverdue && unresponsiveMs < heartbeatIntervalMsOf(lease.durationMs) * INDIRECT_PROBE_AFTER_INTERVALS)
     return false;
   if (lease.indirectProbe === "none") return true;
-  if (!isEdgeNode(node) || unresponsiveMs >= edgeLostAfterMs(durationMsOf(node, lease))) return false;
+  if (!isEdgeNode(node) || countedSilenceMs(lease, bootMs) >= edgeLostAfterMs(durationMsOf(node, lease))) return false;
   return bootMs - (lease.probedAtMs ?? 0) >= EDGE_PROBE_INTERVAL_MS;
+}
+
+/** An edge node needs none, because its probes are repeated. */
+function isLastDialDue(node: LeaseHolder, lease: NodeLease, bootMs: number): boolean {
+  if (lease.isConnected || lease.hadLastDial === true || isEdgeNode(node)) return false;
+  return countedSilenceMs(lease, bootMs) >= lease.durationMs - LAST_DIAL_MS;
 }
 
 /** A lease that the user has lengthened counts at once, even if the node's link is down. */
@@ -214,8 +294,9 @@ function durationMsOf(node: LeaseHolder, lease: NodeLease): number {
 }
 
 /**
- * Returns how long a node has been silent in milliseconds, or 0 for an unknown node. The time since the last tick is
- * capped at one tick interval, because a longer gap may be a stall in which no heartbeat could arrive.
+ * Returns how long a node has been silent in milliseconds, without the coordinator's own delay, or 0 for an unknown
+ * node. The time since the last tick is capped at one tick interval, because a longer gap may be a stall in which no
+ * heartbeat could arrive.
  */
 export function unresponsiveMsOf(
   { nodes, lastTickMs }: LeaseTable,
@@ -223,8 +304,8 @@ export function unresponsiveMsOf(
   bootMs: number,
   tickIntervalMs: number,
 ): number {
-  const receivedMs = nodes.get(id)?.renewedAtMs;
-  return receivedMs === undefined ? 0 : Math.max(0, Math.min(bootMs, lastTickMs + tickIntervalMs) - receivedMs);
+  const lease = nodes.get(id);
+  return lease === undefined ? 0 : Math.max(0, countedSilenceMs(lease, Math.min(bootMs, lastTickMs + tickIntervalMs)));
 }
 
 function presenceOf(node: LeaseHolder, lease: NodeLease, unresponsiveMs: number, failoverSuspended: boolean): Presence {
@@ -236,28 +317,30 @@ function presenceOf(node: LeaseHolder, lease: NodeLease, unresponsiveMs: number,
   return isProbePending ? "silent" : "lost";
 }
 
-/** Edge nodes do not count: their links fail often, and that does not show that the coordinator is cut off. */
+/** The coordinator's own delay counts here, because suspending failover loses no node. */
 function areMostUnresponsive(
   holders: readonly LeaseHolder[],
   nodes: ReadonlyMap<NodeId, NodeLease>,
   deadNodeIds: ReadonlySet<NodeId>,
   bootMs: number,
 ): boolean {
+  return holdsForMost(holders, deadNodeIds, (id) => isUnresponsive(nodes.get(id), bootMs));
+}
+
+/** Edge nodes do not count: their links fail often, and that does not show that the coordinator is cut off. */
+function holdsForMost(
+  holders: readonly LeaseHolder[],
+  deadNodeIds: ReadonlySet<NodeId>,
+  holds: (id: NodeId) => boolean,
+): boolean {
   let totalCount = 0;
-  let unresponsiveCount = 0;
+  let count = 0;
   for (const node of holders) {
     if (deadNodeIds.has(node.id) || isEdgeNode(node)) continue;
     totalCount += 1;
-    if (isUnresponsive(nodes.get(node.id), bootMs)) unresponsiveCount += 1;
+    if (holds(node.id)) count += 1;
   }
-  return unresponsiveCount * 2 > totalCount;
-}
-
-function renewUnresponsiveLeases(holders: readonly LeaseHolder[], nodes: Map<NodeId, NodeLease>, bootMs: number): void {
-  for (const node of holders) {
-    const lease = nodes.get(node.id);
-    if (lease !== undefined && isUnresponsive(lease, bootMs)) nodes.set(node.id, restartLease(node, lease, bootMs));
-  }
+  return count * 2 > totalCount;
 }
 
 function isUnresponsive(lease: NodeLease | undefined, bootMs: number): boolean {

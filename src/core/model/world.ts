@@ -62,7 +62,8 @@ export type World = {
   readonly shuttingDown?: ReadonlySet<NodeId>;
   /**
    * Returns for how many milliseconds a node has not responded, or 0 for an unknown node. The time comes from the clock
-   * that counts since boot. The count restarts when the coordinator starts or stalls, and when failover resumes.
+   * that counts since boot. The count restarts when the coordinator starts or stalls, and when failover resumes. It
+   * leaves out the coordinator's own delay.
    */
   readonly unresponsiveMs: (id: NodeId) => number;
   /** Returns for how long a node had sent heartbeats without a gap, at its last one. */

@@ -45,7 +45,9 @@ class Scene {
     while (this.nowMs < seconds * 1_000) {
       this.nowMs += stepMs;
       heartbeatReceived(this.table, MAIN_NODE, this.nowMs);
-      const tick = tickLeases(this.table, this.#holders, new Set(), this.nowMs, () => this.isAnswerOverdue);
+      const tick = tickLeases(this.table, this.#holders, new Set(), this.nowMs, {
+        isAnswerOverdue: () => this.isAnswerOverdue,
+      });
       this.table = tick.table;
       if (tick.nodesToProbe.includes(this.pi.id)) this.probeTimesMs.push(this.nowMs);
       presence = tick.presence.get(this.pi.id);

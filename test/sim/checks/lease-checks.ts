@@ -1,6 +1,6 @@
 // Checks the lease invariants. S4: while an agent's lease is valid, its coordinator does not treat the node as lost.
 // S20: while most nodes of the main site are silent no task is replaced, and afterwards each node that is still silent gets a full lease
-// again.
+// again. Time in which the coordinator was paused is no part of a lease.
 
 import { asId, type NodeId } from "#core/base/ids.ts";
 import { leaseMsOf } from "#core/facts/nodes/sites.ts";
@@ -244,13 +244,15 @@ export class LeaseChecks extends BaseObserver {
     // A slow disk can delay the commit, so use the time of the decision.
     const { nowMs } = this.#cluster.simulation;
     const judgedMs = nowMs - Math.max(0, coordinating.clock.nowMs() - atWallMs);
-    const unresponsiveMs = judgedMs - this.#fullLeaseMs(coordinating, id);
-    if (unresponsiveMs < 0) return;
+    const fullLeaseMs = this.#fullLeaseMs(coordinating, id);
+    if (judgedMs < fullLeaseMs) return;
+    const unresponsiveMs = judgedMs - fullLeaseMs - coordinating.machine.delayMsBetween(fullLeaseMs, judgedMs);
     const name = this.#hostOf.get(id)?.name ?? id;
     this.#findings.check(
       "S20 full lease",
       unresponsiveMs >= leaseMsOf(coordinating.queue.state.node.get(id) ?? {}) - CLOCK_ERROR_MS,
-      () => `${name} is declared lost ${Math.round(unresponsiveMs)} ms after it had a full lease`,
+      () =>
+        `${name} is declared lost ${Math.round(unresponsiveMs)} ms after it had a full lease, without the coordinator's pauses`,
     );
   }
 }

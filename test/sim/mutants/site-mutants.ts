@@ -61,7 +61,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: "silent edge nodes suspend failover",
     invariant: "E3",
-    in: "areMostUnresponsive",
+    in: "holdsForMost",
     find: "if (deadNodeIds.has(node.id) || isEdgeNode(node)) continue;",
     replace: "if (deadNodeIds.has(node.id)) continue;",
     faults: ["site cut off"],

@@ -35,6 +35,8 @@ import type { Simulation } from "./simulation.ts";
 const RESTART_MS = 1_000;
 /** The coordinator always detects a pause longer than this, and then restarts all leases. */
 const NOTICED_PAUSE_MS = 2_010;
+/** A pause of this length always makes the check of the leases late, so the coordinator knows of its own delay. */
+const DELAYING_PAUSE_MS = 400;
 /** The same connect timeout as in src/ssh. */
 const CONNECT_TIMEOUT_MS = 3_000;
 /** Round trips to open a stream: TCP, key exchange, authentication and the socket. */
@@ -87,6 +89,8 @@ export class CoordinatorMachine implements NetworkMachine {
   /** The simulation time at which the coordinator last resumed from a pause. */
   resumedMs = 0;
   #pausedMs = 0;
+  /** The pauses of the present process, in simulation time. They do not overlap. */
+  readonly #delays: { readonly fromMs: number; untilMs: number }[] = [];
   /** The error with which the coordinator exited for good, because the agents had accepted another one. */
   refused: string | undefined;
   /** When the nodes last refused this member of a pair. Unlike a single coordinator, it starts again. */
@@ -153,6 +157,7 @@ export class CoordinatorMachine implements NetworkMachine {
     const lifetime = new Lifetime("coordinator", this.#machine);
     this.#process = lifetime;
     this.resumedMs = 0;
+    this.#delays.length = 0;
     [this.#member, this.#isEnding] = [undefined, false];
     this.#startProcess(lifetime).catch((error: unknown) => {
       if (!lifetime.isAlive || this.#isEnding) return;
@@ -309,8 +314,17 @@ export class CoordinatorMachine implements NetworkMachine {
 
   pause(forMs: number): void {
     this.#pausedMs = this.#simulation.nowMs;
+    if (!this.isPaused) this.#delays.push({ fromMs: this.#pausedMs, untilMs: this.#pausedMs + forMs });
     this.#process?.pauseUntil(this.#simulation.nowMs + forMs);
     if (forMs > NOTICED_PAUSE_MS) this.resumedMs = Math.max(this.resumedMs, this.#simulation.nowMs + forMs);
+  }
+
+  /** Returns for how long the coordinator knows that it was paused between these simulation times. */
+  delayMsBetween(startMs: number, endMs: number): number {
+    if (this.clock.hasStoodStillWithin(this.#simulation.nowMs - startMs)) return 0;
+    return this.#delays
+      .filter(({ fromMs, untilMs }) => untilMs - fromMs >= DELAYING_PAUSE_MS)
+      .reduce((sum, { fromMs, untilMs }) => sum + Math.max(0, Math.min(untilMs, endMs) - Math.max(fromMs, startMs)), 0);
   }
 
   resume(): void {
@@ -318,6 +332,7 @@ export class CoordinatorMachine implements NetworkMachine {
     this.#process?.unpause();
     this.#simulation.scheduler.releasePostponed();
     const { nowMs } = this.#simulation;
+    for (const delay of this.#delays) delay.untilMs = Math.min(delay.untilMs, nowMs);
     if (this.resumedMs <= nowMs) return;
     // A pause that ends early may be too short to be detected.
     this.resumedMs = nowMs - this.#pausedMs > NOTICED_PAUSE_MS ? nowMs : 0;
