@@ -25,8 +25,11 @@ export function servicesAwaiting(state: State, awaited: Service): readonly Servi
  * Returns an up-to-date task that has failed, and whose slot has not completed since. A task that runs again or was
  * replaced counts only if it failed after the service's last change, so that a new deployment gets its own result.
  */
-export function findFailedAttempt(state: State, service: Service): Task | undefined {
-  const tasks = upToDateTasks(state, service);
+export function findFailedAttempt(
+  state: State,
+  service: Service,
+  tasks = upToDateTasks(state, service),
+): Task | undefined {
   const completedSlots = slotsOf(tasks.filter((task) => task.desired === "running" && isCompleted(state, task)));
   return tasks.find((task) => {
     const { id, desired, boundNodeId, slot } = task;
@@ -37,11 +40,15 @@ export function findFailedAttempt(state: State, service: Service): Task | undefi
   });
 }
 
-/** Includes the tasks that have ended. */
-export function upToDateTasks(state: State, service: Service): readonly Task[] {
+/** Includes the tasks that have ended. A caller that knows the service's tasks passes them as `candidates`. */
+export function upToDateTasks(
+  state: State,
+  service: Service,
+  candidates: Iterable<Task> = state.task.values(),
+): readonly Task[] {
   const version = state.serviceVersion.get(versionKey(service.id, service.version));
   if (version === undefined) return [];
-  return [...state.task.values()].filter(
+  return [...candidates].filter(
     (task) => task.serviceId === service.id && isTaskUpToDate(state, service, version, task),
   );
 }

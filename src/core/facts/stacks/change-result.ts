@@ -2,7 +2,7 @@
 // Pure.
 
 import type { VersionRef } from "../../model/deployment.ts";
-import type { Service, ServiceVersion } from "../../model/records.ts";
+import type { Service, ServiceVersion, Task } from "../../model/records.ts";
 import { isRunSkipped } from "../../model/scale.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
@@ -12,22 +12,25 @@ import { findFailedAttempt, servicesAwaiting, upToDateTasks } from "../services/
 import { currentVersion } from "../services/current-version.ts";
 import { deploymentKey, runsOf } from "../services/jobs.ts";
 import { currentRolloutOf, isPausedByFailure } from "../services/rollouts.ts";
+import { type TaskLookup, taskLookupOf } from "../services/task-lookup.ts";
 import { failedAttempts, isCompleted, isTaskUpToDate, PERSISTENT_FAILURE_ATTEMPTS } from "../services/tasks.ts";
 
 /** `monitored`: all new tasks are healthy, and a failure would still count. */
 export type ChangeResult = "running" | "monitored" | "succeeded" | "failed";
 
-export function changeResultOf(state: State, { id, version }: VersionRef): ChangeResult {
+/** A caller with many services shares one `tasksOf`. */
+export function changeResultOf(state: State, { id, version }: VersionRef, tasksOf = taskLookupOf(state)): ChangeResult {
   const service = state.service.get(id);
   if (service?.version !== version) return "failed";
   if (service.stopped === true || isRunSkipped(service)) return "succeeded";
   if (isJobMode(service.mode)) return jobResultOf(state, service);
   const rollout = currentRolloutOf(state, service);
   if (rollout === undefined) return "running";
-  const result = rolloutResultOf(state, service, rollout);
+  const result = rolloutResultOf(state, service, rollout, tasksOf);
   if (result === "failed" || servicesAwaiting(state, service).length === 0) return result;
-  if (findFailedAttempt(state, service) !== undefined && rollout.fromVersion !== undefined) return "failed";
-  const tasks = upToDateTasks(state, service).filter(({ desired }) => desired === "running");
+  const upToDate = upToDateTasks(state, service, tasksOf(id));
+  if (findFailedAttempt(state, service, upToDate) !== undefined && rollout.fromVersion !== undefined) return "failed";
+  const tasks = upToDate.filter(({ desired }) => desired === "running");
   return tasks.every((task) => isCompleted(state, task)) ? result : "running";
 }
 
@@ -52,11 +55,12 @@ function mendedVersionOf(state: State, awaited: VersionRef): VersionRef {
   return isOldCode ? awaited : { id, version: current.version };
 }
 
-function rolloutResultOf(state: State, service: Service, rollout: Rollout): ChangeResult {
+function rolloutResultOf(state: State, service: Service, rollout: Rollout, tasksOf: TaskLookup): ChangeResult {
   if (isPausedByFailure(rollout))
     return (service.rolloutRequest?.resumes ?? 0) > (rollout.handledRequests?.resumes ?? 0) ? "running" : "failed";
   if (rollout.state === "switched") return "monitored";
-  if (["watching", "completed", "rolled_back"].includes(rollout.state)) return endedResultOf(state, service, rollout);
+  if (["watching", "completed", "rolled_back"].includes(rollout.state))
+    return endedResultOf(state, service, rollout, tasksOf);
   const keepsFailing = (id: string): boolean => {
     const status = state.taskStatus.get(id);
     const isHopeless = status?.exhausted === true || failedAttempts(status) >= PERSISTENT_FAILURE_ATTEMPTS;
@@ -66,12 +70,12 @@ function rolloutResultOf(state: State, service: Service, rollout: Rollout): Chan
 }
 
 /** A rollout also ends without tasks, or with new ones that fail. So the tasks decide, unless edge nodes are offline. */
-function endedResultOf(state: State, service: Service, rollout: Rollout): ChangeResult {
+function endedResultOf(state: State, service: Service, rollout: Rollout, tasksOf: TaskLookup): ChangeResult {
   const result = rollout.state === "watching" ? "monitored" : "succeeded";
   if (rollout.finalMessage !== undefined) return rollout.unhealthyCount === undefined ? result : "failed";
-  const tasks = upToDateTasks(state, service).filter(({ desired }) => desired === "running");
+  const tasks = upToDateTasks(state, service, tasksOf(service.id)).filter(({ desired }) => desired === "running");
   const working = tasks.filter((task) => state.taskStatus.get(task.id)?.healthy === true || isCompleted(state, task));
-  const isMixed = runsOutdatedTask(state, service);
+  const isMixed = runsOutdatedTask(state, service, tasksOf(service.id));
   if (rollout.unhealthyCount !== undefined && (isMixed || working.length < tasks.length)) return "failed";
   // A service that has lost its node since says nothing against its version.
   const isStarting =
@@ -80,10 +84,13 @@ function endedResultOf(state: State, service: Service, rollout: Rollout): Change
 }
 
 /** Tasks on lost nodes do not count. */
-export function runsOutdatedTask(state: State, service: Service): boolean {
+export function runsOutdatedTask(
+  state: State,
+  service: Service,
+  candidates: Iterable<Task> = state.task.values(),
+): boolean {
   const version = currentVersion(state, service);
-  return state.task
-    .values()
+  return Iterator.from(candidates)
     .filter(({ serviceId, desired }) => serviceId === service.id && desired === "running")
     .some(
       (task) =>

@@ -20,6 +20,7 @@ import {
   servicesOfStack,
 } from "../cluster/deployments.ts";
 import { currentVersion } from "../services/current-version.ts";
+import { type TaskLookup, taskLookupOf } from "../services/task-lookup.ts";
 import { rollbackTarget, versionsOf } from "../services/versions.ts";
 import { changeResultOf } from "./change-result.ts";
 
@@ -40,13 +41,14 @@ export function currentHistoryOf(
   stack: string,
   stored = deploymentsOf(state, stack),
   services = servicesOfStack(state, stack),
+  tasksOf = taskLookupOf(state),
 ): History {
   if (services.length === 0) return [];
   const known = stored.length > 0 ? stored : inferHistory(state, stack, services);
   const history = withNewest(known, (newest) => withReturns(state, newest));
   const newest = history.at(-1);
   const complete = differsFrom(newest, services) ? withNext(state, stack, history, authorOf(state, services)) : history;
-  return withNewest(complete, (one) => withOutcome(state, one));
+  return withNewest(complete, (one) => withOutcome(state, one, tasksOf));
 }
 
 /** Whether a service was added or removed, or has another version than the deployment has left it with. */
@@ -105,8 +107,9 @@ export function withNext(
 export function withNewestEnded(state: State, history: History): History {
   return withNewest(history, (newest) => {
     if (newest.outcome !== "running") return newest;
+    const tasksOf = taskLookupOf(state);
     const hasServed = newest.services.every(
-      (one) => !one.isChanged || ["monitored", "succeeded"].includes(changeResultOf(state, one)),
+      (one) => !one.isChanged || ["monitored", "succeeded"].includes(changeResultOf(state, one, tasksOf)),
     );
     return { ...newest, outcome: hasServed ? "succeeded" : "replaced" };
   });
@@ -178,11 +181,11 @@ function withReturns(state: State, deployment: Deployment): Deployment {
   return { ...deployment, services };
 }
 
-function withOutcome(state: State, deployment: Deployment): Deployment {
+function withOutcome(state: State, deployment: Deployment, tasksOf: TaskLookup): Deployment {
   if (deployment.outcome === "succeeded") return deployment;
   const results = deployment.services
     .filter(({ isChanged }) => isChanged)
-    .map((entry) => ({ name: entry.name, result: changeResultOf(state, entry) }));
+    .map((entry) => ({ name: entry.name, result: changeResultOf(state, entry, tasksOf) }));
   const failedServices = results.flatMap(({ name, result }) => (result === "failed" ? name : []));
   const hasSucceeded = results.every(({ result }) => result === "succeeded");
   const outcome = failedServices.length > 0 ? "failed" : hasSucceeded ? "succeeded" : "running";

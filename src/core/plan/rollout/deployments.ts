@@ -5,6 +5,7 @@ import type { ServiceId } from "../../base/ids.ts";
 import { deploymentsByStack, type History } from "../../facts/cluster/deployments.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { imagesAfterRemoval } from "../../facts/services/rolled-back-images.ts";
+import { taskLookupOf } from "../../facts/services/task-lookup.ts";
 import { awaitedResultOf } from "../../facts/stacks/change-result.ts";
 import { currentHistoryOf, historyChanges, withNewest } from "../../facts/stacks/deployment-history.ts";
 import { withLastRecords } from "../../facts/stacks/returning-service.ts";
@@ -24,10 +25,11 @@ export function planDeployments({ steps, view }: PlanBuilder, state: State): voi
     state.service.values().filter(({ oneOffSourceId }) => oneOffSourceId === undefined),
     ({ stack }) => stack,
   );
+  const tasksOf = taskLookupOf(state);
   for (const stack of new Set([...histories.keys(), ...servicesByStack.keys()])) {
     if (stack === undefined) continue;
     const [stored = [], services = []] = [histories.get(stack), servicesByStack.get(stack)];
-    const history = currentHistoryOf(state, stack, stored, services);
+    const history = currentHistoryOf(state, stack, stored, services, tasksOf);
     const change = planRemovals(view, state, history, services) ?? planReturn(view, state, history);
     const next =
       change === undefined ? history : withLastRecords(state, stateAfter(state, change.changes), change.history);
