@@ -160,7 +160,8 @@ export class Coordinator {
     // Agents receive new keys only when a session is opened.
     if (changes.some((change) => change.kind === "issuerKey")) this.#sessions.reopen("the signing keys changed");
     this.#sessions.pushRoutes();
-    this.#sessions.pushAssignments(affectedNodes);
+    this.#sessions.pushAssignments(affectedNodes.changed);
+    this.#sessions.pushAssignmentsSoon(affectedNodes.proven);
     this.#notifyListeners();
   }
 

@@ -1,18 +1,24 @@
 // Builds a node's assignments (the tasks that it must run) from the committed state. The assignments are divided into
-// sections, each with a hash. Task sections are cached per record. Records are immutable, so an unchanged record yields
+// sections, each with a hash. Node and task sections are cached per record. Records are immutable, so an unchanged record yields
 // an unchanged section.
 
-import { nodeAssignment, taskSectionKey, taskAssignment } from "#core/assignments/assignments.ts";
+import {
+  type AssignmentIndexes,
+  assignmentIndexesOf,
+  nodeAssignment,
+  taskSectionKey,
+  taskAssignment,
+} from "#core/assignments/assignments.ts";
 import { routedVersionOf } from "#core/assignments/readiness-ports.ts";
 import { sentFileFields } from "#core/assignments/sent-files.ts";
 import { stoppingAssignment } from "#core/assignments/stopping-assignment.ts";
+import { versionChangeOf } from "#core/assignments/version-changes.ts";
 import type { NodeId } from "#core/base/ids.ts";
-import { type SidecarIndex, sidecarsByMainId } from "#core/facts/services/sidecars.ts";
 import { usedConfigIds } from "#core/facts/services/used-configs.ts";
 import { isOnHoldFor } from "#core/facts/volumes/blocked-volumes.ts";
 import { otherCopiesOf } from "#core/facts/volumes/other-copies.ts";
 import type { LoginsAssignment, Assignments, AssignmentSection } from "#core/model/assignments.ts";
-import type { ServiceVersion, Task } from "#core/model/records.ts";
+import type { Cluster, Node, ServiceVersion, Task } from "#core/model/records.ts";
 import { sentPartsOf } from "#core/model/volumes/sent-files.ts";
 import { findCluster, type State, versionKey } from "#core/model/world.ts";
 import type { Hasher } from "#ports/hasher.ts";
@@ -23,12 +29,14 @@ export type AssignmentSections = ReadonlyMap<string, Section>;
 
 type CacheEntry = {
   readonly key: string;
-  readonly version: ServiceVersion | undefined;
-  readonly routedVersion: ServiceVersion | undefined;
+  version: ServiceVersion | undefined;
+  routedVersion: ServiceVersion | undefined;
   readonly keptHostnames: unknown;
   readonly volumeFacts: readonly unknown[];
   readonly section: Section;
 };
+
+const NO_FACTS: readonly unknown[] = [];
 
 type Committed = { readonly state: State; readonly revision: number };
 
@@ -41,7 +49,9 @@ export type AssignmentDocumentsInput = {
 export class AssignmentDocuments {
   readonly #input: AssignmentDocumentsInput;
   readonly #cache = new WeakMap<Task, CacheEntry>();
-  #sidecars: { readonly revision: number; readonly index: SidecarIndex } | undefined;
+  readonly #nodeSections = new WeakMap<Node, { readonly cluster: Cluster | undefined; readonly section: Section }>();
+  #noLogins: Section | undefined;
+  #indexes: { readonly revision: number; readonly value: AssignmentIndexes } | undefined;
 
   constructor(input: AssignmentDocumentsInput) {
     this.#input = input;
@@ -51,37 +61,57 @@ export class AssignmentDocuments {
    * Returns all sections of a node's assignments, or none if the node does not exist. `taskIds` are the tasks placed on
    * the node.
    */
-  sectionsOf({ state, revision }: Committed, id: NodeId, taskIds: Iterable<string>): AssignmentSections {
+  sectionsOf(committed: Committed, id: NodeId, taskIds: Iterable<string>): AssignmentSections {
+    const { state } = committed;
     const sections = new Map<string, Section>();
     const node = state.node.get(id);
     if (node === undefined) return sections;
-    sections.set("node", this.#toHashedSection(nodeAssignment(state, node)));
-    sections.set("logins", this.#loginsSection(state));
+    sections.set("node", this.#nodeSection(state, node));
+    sections.set(
+      "logins",
+      state.registryLogin.size === 0 ? (this.#noLogins ??= this.#loginsSection(state)) : this.#loginsSection(state),
+    );
+    const keptHostnames = findCluster(state)?.keptHostnames;
     for (const taskId of taskIds) {
       const task = state.task.get(taskId);
       if (task === undefined) continue;
-      const { key, section } = this.#taskEntry(state, revision, task);
+      const { key, section } = this.#taskEntry(committed, task, keptHostnames);
       sections.set(key, section);
     }
     return sections;
   }
 
-  #taskEntry(state: State, revision: number, task: Task): CacheEntry {
-    const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
-    const routedVersion = routedVersionOf(state, task);
-    const volumeFacts = task.volumes.flatMap((name) => volumeFactsOf(state, task, name));
-    const keptHostnames = findCluster(state)?.keptHostnames;
+  #nodeSection(state: State, node: Node): Section {
+    const cluster = findCluster(state);
+    const cached = this.#nodeSections.get(node);
+    if (cached !== undefined && cached.cluster === cluster) return cached.section;
+    const section = this.#toHashedSection(nodeAssignment(state, node));
+    this.#nodeSections.set(node, { cluster, section });
+    return section;
+  }
+
+  #taskEntry({ state, revision }: Committed, task: Task, keptHostnames: unknown): CacheEntry {
     const cached = this.#cache.get(task);
+    // This runs for all tasks of a node whenever one changes, and building a key takes longer than the lookup.
+    const version = state.serviceVersion.get(cached?.version?.id ?? versionKey(task.serviceId, task.specVersion));
+    const isCurrent = state.service.get(task.serviceId)?.version === task.specVersion;
+    const routedVersion = isCurrent ? version : routedVersionOf(state, task);
+    const volumeFacts =
+      task.volumes.length === 0 ? NO_FACTS : task.volumes.flatMap((name) => volumeFactsOf(state, task, name));
     if (
       cached !== undefined &&
-      cached.version === version &&
-      cached.routedVersion === routedVersion &&
+      versionChangeOf(cached.version, version) === "none" &&
+      versionChangeOf(cached.routedVersion, routedVersion) === "none" &&
       cached.keptHostnames === keptHostnames &&
       cached.volumeFacts.every((fact, index) => fact === volumeFacts[index])
-    )
+    ) {
+      // The next comparison is then one of identity.
+      cached.version = version;
+      cached.routedVersion = routedVersion;
       return cached;
-    if (this.#sidecars?.revision !== revision) this.#sidecars = { revision, index: sidecarsByMainId(state) };
-    const assignment = taskAssignment(state, task, this.#sidecars.index);
+    }
+    if (this.#indexes?.revision !== revision) this.#indexes = { revision, value: assignmentIndexesOf(state) };
+    const assignment = taskAssignment(state, task, this.#indexes.value);
     const section = this.#toHashedSection(task.desired === "running" ? assignment : stoppingAssignment(assignment));
     const entry = { key: taskSectionKey(task.id), version, routedVersion, keptHostnames, volumeFacts, section };
     this.#cache.set(task, entry);

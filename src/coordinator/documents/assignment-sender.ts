@@ -143,9 +143,10 @@ export class AssignmentSender {
    * session and block all other sections.
    */
   #missingSections(sections: AssignmentSections): readonly SizedSection[] {
-    const missing = [...sections]
-      .filter(([key, { hash }]) => this.#sentHashes.get(key) !== hash)
-      .map(([key, section]): SizedSection => ({ key, section, bytes: this.#sizeOf(section) }));
+    const missing: SizedSection[] = [];
+    sections.forEach((section, key) => {
+      if (this.#sentHashes.get(key) !== section.hash) missing.push({ key, section, bytes: this.#sizeOf(section) });
+    });
     const problems = new Set(missing.filter(({ bytes }) => bytes > MAX_SECTION_BYTES).map(describeTooLarge));
     for (const problem of problems) if (!this.#problems.includes(problem)) this.#input.log.error(problem);
     this.#problems = [...problems];

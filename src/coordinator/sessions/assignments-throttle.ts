@@ -5,7 +5,7 @@ import type { Clock } from "#ports/clock.ts";
 import type { NodeSession } from "./node-session.ts";
 import { runInSlices } from "./time-slices.ts";
 
-type Recipient = Pick<NodeSession, "markAssignmentsChanged" | "sendAssignments">;
+type Recipient = Pick<NodeSession, "markAssignmentsChanged" | "sendChangedAssignments">;
 
 export class AssignmentsThrottle {
   readonly #clock: Clock;
@@ -26,7 +26,7 @@ export class AssignmentsThrottle {
     this.#isActive = true;
     const send = (session: Recipient): void => {
       this.#pending.delete(session);
-      session.sendAssignments();
+      session.sendChangedAssignments();
     };
     // The iterator of a set also returns the items that are added later.
     runInSlices(this.#clock, this.#pending.values(), send, () => (this.#isActive = false));

@@ -326,7 +326,7 @@ export class NodeSession {
     const currentEpoch = epochHistory.at(-1);
     if (currentEpoch === undefined) return;
     // Otherwise the agent could renew the lease of a task that a commit has already taken from it.
-    if (this.#hasChangedAssignments) this.sendAssignments();
+    this.sendChangedAssignments();
     const assignmentsVersion = this.#assignments?.targetVersion;
     this.#stream.send({
       type: "leaseRenewal",
@@ -348,9 +348,13 @@ export class NodeSession {
     if (this.#closeReason === undefined) this.#stream.send({ type: "pause", remainingMs });
   }
 
-  /** Notes that a call of `sendAssignments` is due. If a heartbeat arrives first, the session makes that call itself. */
+  /** Notes that a call of `sendChangedAssignments` is due. If a heartbeat arrives first, the session makes that call itself. */
   markAssignmentsChanged(): void {
     this.#hasChangedAssignments = true;
+  }
+
+  sendChangedAssignments(): void {
+    if (this.#hasChangedAssignments) this.sendAssignments();
   }
 
   /** Sends the assignments that the agent does not have yet. */

@@ -2,12 +2,13 @@
 // (its time-limited right to run its tasks) is about to expire, tries to reach the node through other nodes. After
 // commits, sends the changed assignments (the tasks to run) and routes (the network configuration).
 
+import { versionChangeOf } from "#core/assignments/version-changes.ts";
 import { type ConnectionFailure, DavitError, NodeConnectionError, reasonOf } from "#core/base/errors.ts";
 import { asId, type NodeId } from "#core/base/ids.ts";
 import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import { nodesWith } from "#core/facts/volumes/copies.ts";
 import { nodeSupports } from "#core/model/features.ts";
-import type { Change, Node } from "#core/model/records.ts";
+import type { Change, Node, ServiceVersion } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { Timer } from "#ports/clock.ts";
 import type { AgentDialer, ControlStream } from "#ports/node-session.ts";
@@ -31,6 +32,8 @@ export type ReconnectPolicy = (attempt: number, jitterFraction: number) => numbe
 const MAX_INDIRECT_PROBES = 2;
 /** Connections are spread over this time, because hundreds of handshakes at once would delay everything else. */
 const SPREAD_PER_HUNDRED_NODES_MS = 100;
+/** Updating this many nodes takes about one time slice. */
+const MAX_NODES_TOLD_AT_ONCE = 50;
 
 type NodeConnection = {
   node: Node;
@@ -198,6 +201,20 @@ export class Sessions {
     this.#assignmentsThrottle.add([...affectedNodes].flatMap((id) => this.#connections.get(id)?.session ?? []));
   }
 
+  /**
+   * Like `pushAssignments`, for changes that nothing waits for. If they concern many nodes, each gets them with its next
+   * update or heartbeat. An edge node's next heartbeat may be minutes away.
+   */
+  pushAssignmentsSoon(affectedNodes: ReadonlySet<NodeId>): void {
+    if (affectedNodes.size <= MAX_NODES_TOLD_AT_ONCE) return this.pushAssignments(affectedNodes);
+    for (const id of affectedNodes) {
+      const { node, session } = this.#connections.get(id) ?? {};
+      if (node === undefined || session === undefined) continue;
+      if (isEdgeNode(node)) this.#assignmentsThrottle.add([session]);
+      else session.markAssignmentsChanged();
+    }
+  }
+
   /** Reports to a node that is shutting down how many of its tasks are still moving to other nodes. */
   sendMovingTaskCount(id: NodeId, taskCount: number): void {
     this.#connections.get(id)?.session?.sendMovingTaskCount(taskCount);
@@ -344,12 +361,28 @@ function canReach(relay: Node, target: Node): boolean {
   return !isEdgeNode(target) || relay.gateway !== undefined;
 }
 
+export type AffectedNodes = {
+  readonly changed: ReadonlySet<NodeId>;
+  /** Further nodes, whose tasks are only told that their version has worked. */
+  readonly proven: ReadonlySet<NodeId>;
+};
+
+function nodesWithTasksOf(state: State, serviceIds: ReadonlySet<string>): ReadonlySet<NodeId> {
+  const nodeIds = new Set<NodeId>();
+  if (serviceIds.size > 0)
+    for (const { serviceId, nodeId } of state.task.values())
+      if (nodeId !== undefined && serviceIds.has(serviceId)) nodeIds.add(nodeId);
+  return nodeIds;
+}
+
 /** Indexes tasks by node, to find the nodes whose assignments a commit affects. */
 export class NodeTaskIndex {
   readonly #nodeOfTask = new Map<string, NodeId>();
   readonly #tasksOfNode = new Map<NodeId, Set<string>>();
+  readonly #versions: Map<string, ServiceVersion>;
 
   constructor(state: State) {
+    this.#versions = new Map(state.serviceVersion);
     for (const task of state.task.values()) if (task.nodeId !== undefined) this.#addTask(task.id, task.nodeId);
   }
 
@@ -358,7 +391,8 @@ export class NodeTaskIndex {
   }
 
   /** Updates the index with committed changes, and returns the nodes whose assignments may have changed. */
-  trackChanges(changes: readonly Change[], state: State): ReadonlySet<NodeId> {
+  trackChanges(changes: readonly Change[], state: State): AffectedNodes {
+    const provenServiceIds = new Set<string>();
     const affectedNodes = new Set<NodeId>();
     const serviceIds = new Set<string>();
     for (const change of changes) {
@@ -374,10 +408,16 @@ export class NodeTaskIndex {
         case "service":
           if (change.op === "put") serviceIds.add(change.record.id);
           break;
-        // Tasks with data are told when their version has worked.
-        case "serviceVersion":
-          if (change.op === "put") serviceIds.add(change.record.serviceId);
+        case "serviceVersion": {
+          if (change.op === "delete") {
+            this.#versions.delete(key);
+            break;
+          }
+          const effect = versionChangeOf(this.#versions.get(key), change.record);
+          this.#versions.set(key, change.record);
+          if (effect !== "none") (effect === "proven" ? provenServiceIds : serviceIds).add(change.record.serviceId);
           break;
+        }
         // All four have a volume's ID as their key.
         case "volume":
         case "volumePin":
@@ -394,10 +434,8 @@ export class NodeTaskIndex {
         default:
       }
     }
-    if (serviceIds.size > 0)
-      for (const { serviceId, nodeId } of state.task.values())
-        if (nodeId !== undefined && serviceIds.has(serviceId)) affectedNodes.add(nodeId);
-    return affectedNodes;
+    for (const id of nodesWithTasksOf(state, serviceIds)) affectedNodes.add(id);
+    return { changed: affectedNodes, proven: nodesWithTasksOf(state, provenServiceIds).difference(affectedNodes) };
   }
 
   #trackTask(change: Extract<Change, { kind: "task" }>, affectedNodes: Set<NodeId>): void {

@@ -5,6 +5,7 @@ import type { NodeId } from "../base/ids.ts";
 import { invariant } from "../base/invariant.ts";
 import { ownValue } from "../base/own-value.ts";
 import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
+import { deploymentsByStack, type History } from "../facts/cluster/deployments.ts";
 import { leaseMsOf } from "../facts/nodes/sites.ts";
 import { mainServiceOf, type SidecarIndex, sidecarsByMainId } from "../facts/services/sidecars.ts";
 import { taskLeaseMs } from "../facts/services/tasks.ts";
@@ -61,15 +62,22 @@ export function nodeAssignment(state: State, node: Node): NodeAssignment {
   };
 }
 
+/** What takes a pass over all services or deployments to find, and is the same for all tasks. */
+export type AssignmentIndexes = { readonly sidecars: SidecarIndex; readonly histories: ReadonlyMap<string, History> };
+
+export function assignmentIndexesOf(state: State): AssignmentIndexes {
+  return { sidecars: sidecarsByMainId(state), histories: deploymentsByStack(state) };
+}
+
 /**
  * Builds a task's section, with everything that the agent needs to run it without the coordinator. `awaits` lists the
  * ports on which the task must listen to be ready. With `onlyPrepare`, the container is created but not started yet.
- * A caller with many tasks passes `sidecars`, because finding them reads all services.
+ * A caller with many tasks passes the indexes.
  */
 export function taskAssignment(
   state: State,
   task: Task,
-  sidecars: SidecarIndex = sidecarsByMainId(state),
+  { sidecars, histories }: AssignmentIndexes = assignmentIndexesOf(state),
 ): TaskAssignment {
   const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
   invariant(version !== undefined, `task ${task.id} has no spec version ${task.specVersion}`);
@@ -114,7 +122,7 @@ export function taskAssignment(
     ...routeRequestField(state, task, version),
     ...leaseOf(template),
     ...drainFieldsOf(task, spec),
-    ...((task.startCause === "update" || isSuccessor(state, version)) &&
+    ...((task.startCause === "update" || isSuccessor(histories, version)) &&
       chosenFailureActionOf(spec) === undefined && { watchesData: true }),
     ...(version.stable &&
       localDataOf(container, Object.keys(task.imageVolumes ?? {})).length > 0 && { hasVersionWorked: true }),

@@ -9,7 +9,7 @@ test("slow sending continues in later time slices, and a node that changes again
   const [marked, sent] = [[] as number[], [] as number[]];
   const sessions = [0, 1, 2].map((at) => ({
     markAssignmentsChanged: () => void marked.push(at),
-    sendAssignments: () => {
+    sendChangedAssignments: () => {
       sent.push(at);
       clock.work(5);
     },

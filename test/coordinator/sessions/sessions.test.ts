@@ -1,4 +1,5 @@
-// Tests what the coordinator does when two connections to one node overlap. The test plays the agents.
+// Tests what the coordinator does when two connections to one node overlap, and when it updates many nodes. The test
+// plays the agents.
 
 import { expect, test } from "vitest";
 import { Sessions } from "#coordinator/sessions/sessions.ts";
@@ -44,3 +45,53 @@ test("a late report from a replaced connection ends the open session, so that th
   await until("the open session ends", () => probe?.coordinator.closed !== undefined);
   expect(probe?.coordinator.closed).toBe("an overlapping connection has ended");
 });
+
+test.each([
+  [50, 50],
+  [51, 0],
+])(
+  "a change that nothing waits for on %i nodes goes to %i at once, and to the others with a heartbeat",
+  async (nodeCount, atOnceCount) => {
+    const clock = new FakeClock();
+    const coordinator = new CoordinatorSide(await createKeys(), [{ epoch: 1, nonce: "one" }], clock);
+    const { context } = coordinator;
+    const { state } = nodes(nodeCount);
+    const links: Link[] = [];
+    const sessions = new Sessions({
+      dialer: {
+        async openControlStream({ id }) {
+          const link = createLink();
+          link.agent.send({
+            type: "challenge",
+            protocol: HANDSHAKE_VERSION,
+            nodeId: id,
+            nonce: "n",
+            agentVersion: "1",
+          });
+          link.agent.send(WELCOME);
+          links.push(link);
+          return link.coordinator;
+        },
+      },
+      random: { bytes: (length) => new Uint8Array(length), fraction: () => 0 },
+      reconnectMs: () => 0,
+      state: () => state,
+      context: { ...context, trust: { ...context.trust, checkWelcome: async () => {} } },
+      onConnected: () => {},
+      pauseReason: () => undefined,
+    });
+    const ids = [...state.node.values()].map(({ id }) => id);
+    sessions.sync();
+    await clock.advance(1);
+    await until("all nodes are connected", () => ids.every((id) => sessions.isOpen(id)));
+    const updatedCount = (): number =>
+      links.filter((link) => link.coordinator.sent.filter(({ type }) => type === "assignments").length === 2).length;
+
+    coordinator.sections = {};
+    sessions.pushAssignmentsSoon(new Set(ids));
+    expect(updatedCount()).toBe(atOnceCount);
+    for (const { agent } of links) agent.send({ type: "heartbeat", seq: 1 });
+    await clock.advance(1);
+    expect(updatedCount()).toBe(nodeCount);
+  },
+);

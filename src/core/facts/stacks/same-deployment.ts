@@ -3,7 +3,7 @@
 import { routeKey } from "../../model/network/ingress.ts";
 import type { Service, ServiceVersion, TaskStatus } from "../../model/records.ts";
 import { type State, versionKey } from "../../model/world.ts";
-import { deploymentOf, deploymentsOf } from "../cluster/deployments.ts";
+import { deploymentOf, type History } from "../cluster/deployments.ts";
 import { currentVersion, specOf } from "../services/current-version.ts";
 import { currentRolloutOf } from "../services/rollouts.ts";
 import { listensForConnections, SERVER_ERROR_STATUS } from "../services/served-ports.ts";
@@ -54,8 +54,11 @@ export function callsChangingService(state: State, service: Service, starting: r
 }
 
 /** Whether this is the unproven version of a service for which the newest deployment has stopped another one. */
-export function isSuccessor(state: State, { serviceId, stable, spec }: ServiceVersion): boolean {
-  const removed = stable ? [] : (deploymentsOf(state, spec.stack).at(-1)?.removed ?? []);
+export function isSuccessor(
+  histories: ReadonlyMap<string, History>,
+  { serviceId, stable, spec }: ServiceVersion,
+): boolean {
+  const removed = stable ? [] : (histories.get(spec.stack ?? "")?.at(-1)?.removed ?? []);
   return removed.some(({ successorIds }) => successorIds?.includes(serviceId));
 }
 
