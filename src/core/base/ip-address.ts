@@ -20,7 +20,7 @@ export function parseIpv4(text: string): number | undefined {
 
 /** Formats a 32-bit number as an address, such as "10.210.3.10". */
 export function renderAddress(address: number): string {
-  return [24, 16, 8, 0].map((shift) => (address >>> shift) & 0xff).join(".");
+  return `${address >>> 24}.${(address >>> 16) & 0xff}.${(address >>> 8) & 0xff}.${address & 0xff}`;
 }
 
 /** Whether the text is an IPv4 address. Leading zeros are refused, because some programs read them as octal numbers. */

@@ -46,6 +46,8 @@ function renamesOf(table: Table, isIncoming: boolean): Renames {
 function renameFields(value: unknown, renames: Renames | undefined): unknown {
   if (renames === undefined || renames.size === 0 || typeof value !== "object" || value === null) return value;
   if (Array.isArray(value)) return value.map((item) => renameFields(item, renames));
+  // Most values of large frames have no renamed field.
+  if (!Object.keys(value).some((name) => renames.has(name))) return { ...value };
   return Object.fromEntries(
     Object.entries(value).map(([name, field]) => {
       const rename = renames.get(name);

@@ -10,13 +10,18 @@ const KEY = "foreignNames";
 
 /** `events` must have their `stack`. `state` is the state before their commit. */
 export function withForeignNames(state: State, events: readonly EventDraft[]): readonly EventDraft[] {
-  let objects: readonly { readonly name: string; readonly stack?: string }[] | undefined;
+  let objectsByName: ReadonlyMap<string, readonly { readonly name: string; readonly stack?: string }[]> | undefined;
   return events.map((event) => {
     const names = new Set(event.stack === undefined ? [] : namesIn(event.message));
     names.delete(event.subject.name);
     if (names.size === 0) return event;
-    objects ??= [state.service, state.volume, state.network, state.secret].flatMap((all) => [...all.values()]);
-    const foreign = objects.filter(({ name, stack }) => names.has(name) && stack !== event.stack);
+    objectsByName ??= Map.groupBy(
+      [state.service, state.volume, state.network, state.secret].flatMap((all) => [...all.values()]),
+      ({ name }) => name,
+    );
+    const foreign = [...names]
+      .flatMap((name) => objectsByName?.get(name) ?? [])
+      .filter(({ stack }) => stack !== event.stack);
     if (foreign.length === 0) return event;
     return { ...event, data: { ...event.data, [KEY]: foreign.map(({ name }) => name).join(" ") } };
   });

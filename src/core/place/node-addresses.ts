@@ -90,16 +90,27 @@ export class NodeAddresses {
    */
   next(world: World): string | undefined {
     const { base } = parseCidr(this.#node.subnet);
+    const unused = this.#firstNeverUsed(base);
+    if (unused !== undefined) return unused;
     const { byAddress } = this.#currentTable();
     let oldest: { readonly address: string; readonly lastAssignedAtMs: number } | undefined;
     for (let host = FIRST_HOST_NUMBER; host <= LAST_HOST_NUMBER; host++) {
       const address = renderAddress(base + host);
       const usage = byAddress.get(address);
-      if (usage === undefined) return address;
-      if (usage.reservationCount === 0 && (oldest === undefined || usage.lastAssignedAtMs < oldest.lastAssignedAtMs))
+      if (usage?.reservationCount === 0 && (oldest === undefined || usage.lastAssignedAtMs < oldest.lastAssignedAtMs))
         oldest = { address, lastAssignedAtMs: usage.lastAssignedAtMs };
     }
     return oldest?.address ?? this.#oldestQuarantined(world);
+  }
+
+  /** This is the usual case, and needs no table. */
+  #firstNeverUsed(base: number): string | undefined {
+    const used = new Set(this.#tasks.map(({ address }) => address));
+    for (let host = FIRST_HOST_NUMBER; host <= LAST_HOST_NUMBER; host++) {
+      const address = renderAddress(base + host);
+      if (!used.has(address) && !this.#quarantined.has(address)) return address;
+    }
+    return undefined;
   }
 
   /**

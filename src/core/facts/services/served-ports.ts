@@ -16,6 +16,7 @@ export type PortMapping = { readonly address: string; readonly port: number };
 
 /** Returns the mappings whose ports agents can watch. */
 export function portMappingsOf({ mode, template, ingress = [] }: ServiceSpec): readonly PortMapping[] {
+  if (ingress.length + template.ports.length === 0) return [];
   const { networkMode, runtime } = template.container;
   if (isJobMode(mode) || networkMode !== undefined || SANDBOX_RUNTIME.test(runtime.runtimeName ?? "")) return [];
   const tcpPorts = template.ports.filter(({ protocol }) => protocol === "tcp");
@@ -45,7 +46,7 @@ export function closedPortReason(status: TaskStatus | undefined, ports: readonly
 
 /** Returns each port once, in ascending order. */
 export function sortedPorts(ports: readonly number[]): readonly number[] {
-  return [...new Set(ports)].toSorted((a, b) => a - b);
+  return ports.length < 2 ? ports : [...new Set(ports)].toSorted((a, b) => a - b);
 }
 
 /** Formats ports as "port 80", "ports 80 and 443" or "ports 1, 2 and 3". */

@@ -27,6 +27,7 @@ export function localDataOf(
   { mounts }: Pick<ContainerSpec, "mounts">,
   imagePaths: readonly string[] = [],
 ): readonly LocalData[] {
+  if (mounts.length + imagePaths.length === 0) return [];
   const mounted = mounts.flatMap((mount): readonly LocalData[] => {
     const { target } = mount;
     if (isWritableVolume(mount)) return [{ kind: "volume", target, source: mount.volume }];

@@ -30,7 +30,8 @@ export function dataOf(state: State, service: Service): readonly PlacedData[] {
   const spec = { ...specOf(state, service), mode: service.mode };
   const slots = isGlobalService(service) ? [0] : slotsOf(service);
   const { constraints } = spec.template.placement;
-  const volumes = slots.flatMap((slot) => volumeDataOf(state, spec, slot));
+  const hasVolumes = spec.template.container.mounts.some(({ kind }) => kind === "volume");
+  const volumes = hasVolumes ? slots.flatMap((slot) => volumeDataOf(state, spec, slot)) : [];
   const awaitsFolder = (pin: FolderPin): boolean =>
     service.keepsHostTies === true && !isExcludedByName(state, constraints, pin);
   // A user can copy a folder to the node that a constraint names, but not an image's volume. Only `!=` gives that up.

@@ -27,6 +27,8 @@ export function hostnamesToKeep(
     const spec = versionOf(record.specVersion)?.spec;
     const hostname = status?.hostname ?? status?.containerId?.slice(0, SHORT_ID_CHARS);
     if (spec === undefined || hostname === undefined) return [];
+    // Without data, a replica has Docker's name.
+    if (spec.template.container.mounts.length + sidecars.length === 0 && status?.imageVolumes === undefined) return [];
     const lasting = lastingHostnameOf(state, record, spec, sidecars);
     const expected = hostnameFor(lasting, spec.template.container, Object.keys(status?.imageVolumes ?? {}));
     if (expected === undefined || expected === hostname) return [];

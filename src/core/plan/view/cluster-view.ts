@@ -70,7 +70,7 @@ import { type PlacementRequest, placementRequest } from "../../place/placement-r
 import type { Preemption } from "../../place/preempt.ts";
 import { colocatedTask, schedulingContext } from "../../place/scheduling-context.ts";
 import { FreeMemory } from "./free-memory.ts";
-import { blocksPlacement, handsOverData } from "./old-writers.ts";
+import { blocksPlacement, handsOverData, tasksOfRemovedServices } from "./old-writers.ts";
 import { type EvaluatedTask, evaluateTask, type ServiceSnapshot } from "./service-snapshot.ts";
 import { exceededTaskLimit } from "./task-limit.ts";
 import type { Wait } from "./wait.ts";
@@ -248,7 +248,7 @@ export class ClusterView {
     const { usage } = this;
     const { state } = this.#world;
     this.#leasedTasks ??= leasedTasks(state);
-    this.#removedWriters ??= [...state.task.values()].filter((task) => !state.service.has(task.serviceId));
+    this.#removedWriters ??= tasksOfRemovedServices(state);
     return (
       this.#leasedTasks.find((task) => blocksPlacement(state, usage, task, request) && this.mayStillRun(task)) ??
       this.#removedWriters.find((task) => handsOverData(state, task, request) && this.mayStillRun(task))

@@ -38,6 +38,12 @@ function isFromRemovedServiceOfSameName(state: State, old: Task, { serviceId, sl
   return serviceNameOf(old, state) === state.service.get(serviceId)?.name;
 }
 
+/** A task's data is known only from its version, and there are far fewer versions to read than tasks. */
+export function tasksOfRemovedServices({ service, serviceVersion, task }: State): readonly Task[] {
+  const isRemoved = ({ serviceId }: Pick<Task, "serviceId">): boolean => !service.has(serviceId);
+  return serviceVersion.values().some(isRemoved) ? [...task.values()].filter(isRemoved) : [];
+}
+
 /**
  * Whether a service begins to write where `old`, the task of a removed service, does. That is how a service is renamed.
  * One that already runs on this data has shared it all along.
