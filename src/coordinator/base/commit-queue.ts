@@ -42,6 +42,11 @@ const MAX_BATCH_SIZE = 64;
  * unbounded memory use.
  */
 const MAX_PENDING = 1_000;
+/**
+ * If the listeners of a commit take longer, requests and heartbeats get a turn before the next batch. They would
+ * otherwise wait for both, and the next batch is often the planner's.
+ */
+const SLOW_PUBLISHING_MS = 5;
 
 type PendingCommit = {
   readonly mutate: Mutation<unknown>;
@@ -144,7 +149,8 @@ export class CommitQueue {
     while (this.#pending.length > 0) {
       const batch = this.#pending.splice(0, this.#pending[0]?.isAlone === true ? 1 : MAX_BATCH_SIZE);
       const prepared = this.#prepare(batch);
-      await this.#write(prepared);
+      const publishingMs = await this.#write(prepared);
+      if (publishingMs > SLOW_PUBLISHING_MS) await this.#clock.sleep(0);
     }
     this.#running = undefined;
   }
@@ -181,7 +187,8 @@ export class CommitQueue {
     return [{ mutate: () => request, resolve: () => undefined, reject: () => undefined, request }];
   }
 
-  async #write(prepared: readonly PreparedCommit[]): Promise<void> {
+  /** Returns how long it took to update the state and to tell the listeners. */
+  async #write(prepared: readonly PreparedCommit[]): Promise<number> {
     const requests = prepared.map(({ request }) => request);
     const changes = requests.flatMap((request) => request.changes);
     const events = requests.flatMap((request) => request.events ?? []);
@@ -189,7 +196,7 @@ export class CommitQueue {
     if (changes.length + events.length + audit.length === 0) {
       for (const entry of prepared)
         entry.resolve({ result: entry.request.result, revision: this.#revision, events: [] });
-      return;
+      return 0;
     }
     try {
       const preconditions = preconditionsForStore(requests);
@@ -198,13 +205,16 @@ export class CommitQueue {
       const committed = await (this.#reserve === undefined
         ? write()
         : this.#withReserve(this.#reserve, prepared, write));
+      const writtenAtMs = this.#clock.bootMs();
       applyChanges(this.#state, changes);
       this.#revision = committed.revision;
       this.#writeError = undefined;
       for (const listener of this.#listeners) listener(changes, committed.revision, committed.events);
       resolveCallers(prepared, committed.revision, committed.events);
+      return this.#clock.bootMs() - writtenAtMs;
     } catch (error) {
       this.#fail(prepared, error);
+      return 0;
     }
   }
 

@@ -33,11 +33,11 @@ function put(name: string): Change {
   return { op: "put", kind: "volumePin", record: { id: asId<"volume">(name), copies: [] } };
 }
 
-function createQueue(store: GatedStore): { queue: CommitQueue; fatal: DavitError[] } {
+function createQueue(store: GatedStore, clock = new FakeClock()): { queue: CommitQueue; fatal: DavitError[] } {
   const fatal: DavitError[] = [];
   const queue = new CommitQueue({
     store: store as unknown as Store,
-    clock: new FakeClock(),
+    clock,
     epoch: 1,
     state: emptyState(),
     revision: 0,
@@ -57,6 +57,29 @@ describe("the commit queue", () => {
     expect((await done).result).toBe("ok");
     expect(queue.state.volumePin.size).toBe(1);
     expect(queue.revision).toBe(1);
+  });
+
+  test.each([
+    [1, 2],
+    [20, 1],
+  ])("if a commit's listeners take %i ms, %i commits have begun before other work gets a turn", async (ms, count) => {
+    let busyMs = 0;
+    const clock = new (class extends FakeClock {
+      override bootMs(): number {
+        return super.bootMs() + busyMs;
+      }
+    })();
+    const store = new GatedStore();
+    const { queue } = createQueue(store, clock);
+    queue.onCommit(() => (busyMs += ms));
+    void queue.commit(() => ({ changes: [put("a")], result: 0 }));
+    await settle();
+    void queue.commit(() => ({ changes: [put("b")], result: 0 }));
+    store.gates[0]?.resolve();
+    await settle();
+    expect(store.commits).toHaveLength(count);
+    await clock.advance(0);
+    expect(store.commits).toHaveLength(2);
   });
 
   test("changes that queue up during a commit are written as one batch, and each change sees the results of the earlier ones", async () => {
