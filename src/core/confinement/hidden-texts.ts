@@ -27,7 +27,9 @@ const ADMIN_COMMAND =
 
 /** Returns the words of a text that the filter hides if they are names of other stacks' objects. */
 export function namesIn(text: string): readonly string[] {
-  const wordsOf = (part: string): readonly string[] => [...part.matchAll(NAME)].flatMap(([, , name]) => name ?? []);
+  // This runs for each event, and the groups of a match take longer than the search.
+  const wordsOf = (part: string): readonly string[] =>
+    (part.match(NAME) ?? []).map((name) => name.replace("stack ", ""));
   return [...wordsOf(text).filter((name) => name.includes("_")), ...legacyNameLists(text).flatMap(wordsOf)];
 }
 
