@@ -12,8 +12,8 @@ const coordinatorLoaders = {
 async function main(argv: readonly string[]): Promise<number> {
   switch (argv[0]) {
     case "up": {
-      const { limitHeapGrowth } = await import("#coordinator/heap-growth.ts");
-      limitHeapGrowth();
+      const { limitMemoryGrowth } = await import("#coordinator/memory-growth.ts");
+      limitMemoryGrowth();
       const { runCoordinator } = await import("#coordinator/main.ts");
       return await runCoordinator(argv.slice(1), async (node, dataDir) => {
         const { runRestore } = await import("#cli/main.ts");

@@ -11,7 +11,7 @@ import { serveApi } from "#api/serve.ts";
 import type { CommitQueue } from "#coordinator/base/commit-queue.ts";
 import { assembleCoordinator, initializeState } from "#coordinator/control/assemble.ts";
 import { ControllerRunner } from "#coordinator/controllers/runner.ts";
-import { limitHeapGrowth } from "#coordinator/heap-growth.ts";
+import { limitMemoryGrowth } from "#coordinator/memory-growth.ts";
 import { asId, ID_BYTES, idFromBytes, idSourceFrom } from "#core/base/ids.ts";
 import type { CommandContext } from "#core/commands/base/command.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
@@ -48,7 +48,7 @@ const MEMORY_SAMPLE_INTERVAL_MS = 500;
 const WAIT_TIMEOUT_MS = 120_000;
 
 // As in `davit up`.
-limitHeapGrowth();
+limitMemoryGrowth();
 
 const nodes = Number(process.argv[2]);
 const tasks = Number(process.argv[3]);

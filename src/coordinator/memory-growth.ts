@@ -18,7 +18,7 @@ const SETTINGS = {
  * Starts this program again with the settings, in the same process. So call it before anything else. Values that the
  * user has set are kept.
  */
-export function limitHeapGrowth(): void {
+export function limitMemoryGrowth(): void {
   const names = Object.keys(SETTINGS);
   if (names.some((name) => process.env[name] === undefined)) {
     const isCompiled = import.meta.url.startsWith("file:///$bunfs/");

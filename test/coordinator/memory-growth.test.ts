@@ -8,8 +8,8 @@ import { expect, onTestFinished, test } from "vitest";
 
 const PROGRAM = `
 import { readFileSync } from "node:fs";
-import { limitHeapGrowth } from ${JSON.stringify(join(import.meta.dirname, "../../src/coordinator/heap-growth.ts"))};
-limitHeapGrowth();
+import { limitMemoryGrowth } from ${JSON.stringify(join(import.meta.dirname, "../../src/coordinator/memory-growth.ts"))};
+limitMemoryGrowth();
 const isSetting = (text) => text.startsWith("BUN_JSC_");
 console.log(JSON.stringify({
   pid: process.pid,
