@@ -88,13 +88,12 @@ const LEASES: readonly Mutant[] = [
     faults: ["coordinator isolated", "node isolated", "host loses power"],
   },
   {
-    // If no lease were renewed, suspended failover would hide the bug.
+    // The stall also counts as the coordinator's own delay, which hides the bug in nearly all simulations.
     name: "a stalled coordinator renews all leases but one",
-    invariant: "S20",
     in: "tickLeases",
     find: "restartLeases(holders, nodes, deadNodeIds, bootMs, () => true);",
     replace: "restartLeases(holders.slice(1), nodes, deadNodeIds, bootMs, () => true);",
-    faults: ["coordinator paused", "node isolated", "node clogged"],
+    test: { file: "test/core/lease/leases.test.ts", title: "every node's lease starts again" },
   },
   {
     name: "the coordinator's own delay counts against a node",
