@@ -127,7 +127,9 @@ describe.each(PROGRAMS ?? ["n1", "n2"])("the HAProxy of %s", (name) => {
     );
 
     test("a held upload of many windows arrives whole, and so does a read behind it on its connection", async () => {
-      const task = createHttpServer(async (request, response) => response.end(sha256(await buffer(request))));
+      const task = createHttpServer((request, response) => {
+        void buffer(request).then((bytes) => response.end(sha256(bytes)));
+      });
       await once(task.listen(0, "127.0.0.1"), "listening");
       const { proxy } = await start([{ port: (task.address() as AddressInfo).port }]);
       await proxy.setGap(true);
@@ -230,17 +232,14 @@ describe.each(PROGRAMS ?? ["n1", "n2"])("the HAProxy of %s", (name) => {
     expect(statusesOf(await curl(get("/once")))).toEqual(["502"]);
   });
 
-  // Later versions enlarge the window of each upload themselves.
-  test.skipIf(/3\.[1-9]$/.test(name))(
-    "a client of HTTP/2 may send a mebibyte before it waits for the proxy",
-    async () => {
-      await start([{}]);
-      const session = connectHttp2(`http://${PROXY_ADDRESS}`);
-      onTestFinished(() => void session.destroy());
-      const [{ initialWindowSize }] = await once(session, "remoteSettings");
-      expect(initialWindowSize).toBe(1024 * 1024);
-    },
-  );
+  test("a client of HTTP/2 may send a mebibyte before it waits for the proxy", async () => {
+    await start([{}]);
+    const session = connectHttp2(`http://${PROXY_ADDRESS}`);
+    onTestFinished(() => session.destroy());
+    const [{ initialWindowSize }] = await once(session, "remoteSettings");
+    // From version 3.1 on, HAProxy enlarges the window of each upload itself.
+    expect(initialWindowSize === 1024 * 1024).toBe(!/3\.[1-9]$/.test(name));
+  });
 
   test("a read that is too large to be repeated gets 502", async () => {
     const { requests } = await start([{}]);
