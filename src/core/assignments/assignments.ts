@@ -7,6 +7,7 @@ import { ownValue } from "../base/own-value.ts";
 import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
 import { deploymentsByStack, type History } from "../facts/cluster/deployments.ts";
 import { leaseMsOf } from "../facts/nodes/sites.ts";
+import { chosenDrainMs } from "../facts/services/drain-time.ts";
 import { mainServiceOf, type SidecarIndex, sidecarsByMainId } from "../facts/services/sidecars.ts";
 import { taskLeaseMs } from "../facts/services/tasks.ts";
 import { isSuccessor } from "../facts/stacks/same-deployment.ts";
@@ -35,7 +36,7 @@ import {
 } from "../model/services/service-spec.ts";
 import { chosenFailureActionOf } from "../model/services/update-policy.ts";
 import { findCluster, type State, versionKey } from "../model/world.ts";
-import { portFieldsOf } from "./readiness-ports.ts";
+import { portFieldsOf, routedVersionOf } from "./readiness-ports.ts";
 import { routeRequestField } from "./route-request.ts";
 import { sentFileFields } from "./sent-files.ts";
 import { fillTemplate, type TemplateValues } from "./templates.ts";
@@ -121,7 +122,7 @@ export function taskAssignment(
     ...portFieldsOf(state, task, version),
     ...routeRequestField(state, task, version),
     ...leaseOf(template),
-    ...drainFieldsOf(task, spec),
+    ...drainFieldsOf(state, task, spec),
     ...((task.startCause === "update" || isSuccessor(histories, version)) &&
       chosenFailureActionOf(spec) === undefined && { watchesData: true }),
     ...(version.stable &&
@@ -140,11 +141,13 @@ const GAP_DRAIN_MS = 5_000;
 
 /** One open connection of the last task delays its replacement for all clients. The ingress keeps no idle ones. */
 function drainFieldsOf(
-  { isLastServing, beginsGap }: Task,
+  state: State,
+  task: Task,
   spec: ServiceSpec,
 ): Pick<TaskAssignment, "drainMs" | "isLastServing" | "ignoresIdleConnections"> {
   if (!acceptsConnections(spec)) return {};
-  if (!isLastServing) return { drainMs: spec.reach?.drainMs ?? DEFAULT_DRAIN_MS };
+  const { isLastServing, beginsGap } = task;
+  if (!isLastServing) return { drainMs: chosenDrainMs(routedVersionOf(state, task)?.spec, spec) ?? DEFAULT_DRAIN_MS };
   if (!beginsGap) return {};
   return {
     drainMs: GAP_DRAIN_MS,

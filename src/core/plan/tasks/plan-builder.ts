@@ -2,6 +2,7 @@
 // helper updates the ClusterView immediately, so that the next decision sees the new allocations.
 
 import type { IdSource, NodeId, TaskId } from "../../base/ids.ts";
+import { chosenDrainMs } from "../../facts/services/drain-time.ts";
 import { hasTerminated, awaitsStartOrder } from "../../facts/services/tasks.ts";
 import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
 import type { Service, ServiceVersion, StartCause, StopCause, Task } from "../../model/records.ts";
@@ -222,7 +223,7 @@ export class PlanBuilder {
       other.record.weight > 0 &&
       !this.view.isStopping(other.record) &&
       this.view.volumeLockReason(other.record) === undefined;
-    const hasDrainTime = versionOf(record.specVersion)?.spec.reach?.drainMs !== undefined;
+    const hasDrainTime = chosenDrainMs(version.spec, versionOf(record.specVersion)?.spec) !== undefined;
     if (isNotRunning || tasks.some(isServing)) return this.stopGracefully(task, reason, cause);
     if (beginsGapWhenStopped(version.spec, status))
       return this.stopGracefully(task, reason, cause, {

@@ -234,14 +234,14 @@ describe("stop-first updates", () => {
 
 describe("the last serving task", () => {
   /** Returns the state in which the update has decided to stop the old task, but its node has not been notified yet. */
-  function stopping(drainMs?: number): { readonly world: WorldModel; readonly old: Task } {
+  function stopping(drainMs?: number, key = "web/1"): { readonly world: WorldModel; readonly old: Task } {
     const world = oneOnOneNode();
-    const version = world.state.serviceVersion.get("web/1") ?? expect.fail("no version");
-    const reach = { names: [], ...(drainMs === undefined ? {} : { drainMs }) };
-    world.state.serviceVersion.set("web/1", { ...version, spec: { ...version.spec, reach } });
     const [before] = world.running("web");
     world.routesGeneration = 1;
     update(world, one);
+    const version = world.state.serviceVersion.get(key) ?? expect.fail("no version");
+    const reach = { names: [], ...(drainMs === undefined ? {} : { drainMs }) };
+    world.state.serviceVersion.set(key, { ...version, spec: { ...version.spec, reach } });
     world.planUntilIdle();
     world.stepAgents();
     world.planUntilIdle();
@@ -262,6 +262,11 @@ describe("the last serving task", () => {
     expect(old.deregistration).toBeDefined();
     expect(endpointStatesOf(world.state, [old], false)).toEqual(["out"]);
     expect(taskAssignment(world.state, old).drainMs).toBe(5_000);
+  });
+
+  test("a drain time that was set after the task had started applies to it too", () => {
+    const { world, old } = stopping(45_000, "web/2");
+    expect([old.isLastServing, taskAssignment(world.state, old).drainMs]).toEqual([undefined, 45_000]);
   });
 });
 
