@@ -35,21 +35,24 @@ compresses all layers once, at the first edit. Only [an engine elsewhere](images
   {
     title: "Hosts and tasks",
     benchmarks: ["init", "joins", "replicas", "rollouts", "worker", "healing", "restore"],
-    method: "Processor times are those of the 30 replicas, beside those of the engines alone.",
+    method: `Processor times are those of the 30 replicas, beside those of the engines alone. In an update, davit also waits for
+each new task to accept a connection, for all nodes to change their rules, and for each old task's connections to end.`,
   },
   {
     title: "Visitors",
     benchmarks: ["visitors"],
     method: `The visitor is 50 ms away, with HTTP/2: curl for the transfers, and Chromium for the page, whose files have 20 kB each.
 Traefik 3.7 and Caddy 2.6 have their defaults, and take turns with the ingress in front of one function. The factor is
-davit's speed divided by that of the faster peer.`,
+davit's speed divided by that of the faster peer. The page waits [behind an upload](network.md#the-ingress-in-detail)
+that the application reads slowly.`,
   },
   {
     title: "Network",
     benchmarks: ["ingress", "packets", "routes", "names", "waking", "updates"],
     method: `The ingress is HAProxy 2.6, which davit gives one thread on up to two cores. Traefik 3.7 and Caddy 2.6 have their
 defaults, and the same CPU weight. They take turns on one host, where wrk keeps 32 HTTPS connections to a small function
-for 2 s. davit 0.4.0 has a second host. For service addresses and the published port, client and server share one core.`,
+for 2 s. An earlier davit, with fewer rules, runs on a second host.
+For service addresses and the published port, client and server share one core.`,
   },
   {
     title: "Functions",

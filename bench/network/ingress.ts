@@ -10,6 +10,8 @@ import { formatSamples, median, type Row } from "../harness/statistics.ts";
 import { type Contender, deploySite, HOST, type Proxy, startPeers, takeTurns, untilAnswers, urlOf } from "./peers.ts";
 
 const RELEASE = "0.4.0";
+/** The manual names no earlier release. */
+const RELEASE_LABEL = "commit 6bf10c2a";
 /** Many short samples, because the speed of a shared machine changes within seconds. */
 const ROUNDS_PER_RUN = 3;
 const NORMAL: Load = { clients: 32, seconds: 2, path: "/" };
@@ -60,8 +62,8 @@ async function measureRate(lab: Lab, proxies: Proxies, method: Method, runs: num
   return {
     what: `ingress, ${method}: requests a second`,
     davit: withRatio(rates.davit),
-    floor: `Traefik ${format(rates.Traefik)}, Caddy ${format(rates.Caddy)}; davit ${RELEASE} ${withRatio(rates.release)}`,
-    target: `≥ davit ${RELEASE}`,
+    floor: `Traefik ${format(rates.Traefik)}, Caddy ${format(rates.Caddy)}; ${RELEASE_LABEL} ${withRatio(rates.release)}`,
+    target: `≥ ${RELEASE_LABEL}`,
     holds: median(rates.davit) >= median(rates.release),
   };
 }
