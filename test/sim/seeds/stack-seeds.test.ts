@@ -10,7 +10,7 @@ test.each(seedBlocks(1, 6))(
   },
 );
 
-test.each([952_607_234, 952_607_160, 952_607_162])(
+test.each([952_607_112, 952_607_234, 952_607_160, 952_607_162])(
   "a release does not wait for silent nodes, for room, or for a service that has lost its node (seed %i)",
   (seed) => {
     expect(violationsOf(seed, seed, "stacks")).toEqual([]);

@@ -83,7 +83,7 @@ function endedResultOf(state: State, service: Service, rollout: Rollout, tasksOf
   return isMixed || isStarting ? "running" : result;
 }
 
-/** Tasks on lost nodes do not count. */
+/** A task on a lost node counts only if a rollout would wait for it: it is not bound to that node, and not stopping. */
 export function runsOutdatedTask(
   state: State,
   service: Service,
@@ -95,7 +95,8 @@ export function runsOutdatedTask(
     .some(
       (task) =>
         task.nodeId !== undefined &&
-        !isStoredAsLost(state, task.nodeId) &&
+        (!isStoredAsLost(state, task.nodeId) ||
+          (task.boundNodeId === undefined && task.deregistration === undefined)) &&
         !isTaskUpToDate(state, service, version, task),
     );
 }
