@@ -43,9 +43,13 @@ export type DialHistories = {
   set(server: string, history: DialHistory): void;
 };
 
+type Handshakes = { readonly semaphore: Semaphore; queuedCount: number; runningCount: number };
+type Address = Pick<SshTarget, "host" | "port">;
+
 export class DialPolicy {
   readonly #total = new Semaphore(MAX_HANDSHAKES);
-  readonly #perHost = new Map<string, { readonly semaphore: Semaphore; refCount: number }>();
+  /** Keyed by `HOST:PORT`. A handshake is requested only after the host has accepted the TCP connection. */
+  readonly #perHost = new Map<string, Handshakes>();
   readonly #failuresByLogin = new Map<string, Failures & { readonly error: unknown }>();
   readonly #histories: DialHistories;
   readonly #nowMs: () => number;
@@ -113,14 +117,36 @@ export class DialPolicy {
 
   /** Runs a handshake with `host` once both limits allow it. */
   async handshake<Result>(host: string, action: () => Promise<Result>): Promise<Result> {
-    const entry = this.#perHost.get(host) ?? { semaphore: new Semaphore(MAX_HANDSHAKES_PER_HOST), refCount: 0 };
+    const entry = this.#perHost.get(host) ?? {
+      semaphore: new Semaphore(MAX_HANDSHAKES_PER_HOST),
+      queuedCount: 0,
+      runningCount: 0,
+    };
     this.#perHost.set(host, entry);
-    entry.refCount += 1;
+    entry.queuedCount += 1;
+    const run = (): Promise<Result> => {
+      entry.queuedCount -= 1;
+      entry.runningCount += 1;
+      return action();
+    };
     try {
-      return await entry.semaphore.run(() => this.#total.run(action));
+      return await entry.semaphore.run(() => this.#total.run(run));
     } finally {
-      entry.refCount -= 1;
-      if (entry.refCount === 0) this.#perHost.delete(host);
+      entry.runningCount -= 1;
+      if (entry.queuedCount + entry.runningCount === 0) this.#perHost.delete(host);
     }
+  }
+
+  /**
+   * Whether a login waits for the limits on handshakes. When all connections break, a large cluster needs longer than a
+   * lease to get through them, and that must not count against the last nodes. A host with a running handshake has its
+   * turn. Those of a jump host may be for other hosts.
+   */
+  isLoginQueued({ address, jump }: { readonly address: Address; readonly jump: readonly Address[] }): boolean {
+    if (this.#perHost.size === 0) return false;
+    const handshakesOf = ({ host, port }: Address): Handshakes | undefined => this.#perHost.get(`${host}:${port}`);
+    const own = handshakesOf(address);
+    if (own !== undefined) return own.runningCount === 0;
+    return jump.some((hop) => (handshakesOf(hop)?.queuedCount ?? 0) > 0);
   }
 }

@@ -2,7 +2,6 @@
 // the dial policy are real. The test plays the event loop and the agents.
 
 import { describe, expect, test } from "vitest";
-import { WatchedDialPolicy } from "#coordinator/agent-client/login-queue.ts";
 import { PresenceController } from "#coordinator/sessions/presence-controller.ts";
 import { type ReconnectPolicy, Sessions } from "#coordinator/sessions/sessions.ts";
 import type { NodeId } from "#core/base/ids.ts";
@@ -12,6 +11,7 @@ import type { Node } from "#core/model/records.ts";
 import { type AgentFrame, HANDSHAKE_VERSION } from "#core/protocol/frames.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { ControlStream } from "#ports/node-session.ts";
+import { DialPolicy } from "#ssh/connection/dial-policy.ts";
 import { reconnectDelayMs } from "#ssh/links/reconnect.ts";
 import { CoordinatorSide, createKeys } from "#test/agent/coordinator-side.ts";
 import { createLink, type Link } from "#test/agent/link.ts";
@@ -77,7 +77,7 @@ class Cluster {
   /** The time that the coordinator needs to sign, which includes a round trip to its standby. */
   signMs = 0;
   reconnectMs: ReconnectPolicy = reconnectDelayMs;
-  readonly #policy = new WatchedDialPolicy();
+  readonly #policy = new DialPolicy();
   readonly #links = new Map<NodeId, Link>();
 
   private constructor(nodeCount: number) {

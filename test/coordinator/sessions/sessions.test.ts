@@ -11,18 +11,19 @@ import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 const WELCOME = { type: "welcome", node: {}, tasks: [], assignmentHashes: {} } as unknown as AgentFrame;
 
-test("a late report from a replaced connection ends the open session, so that the agent reports again", async () => {
+/** Starts sessions with nodes whose agents send their challenge. `isSlow` says which connections get no welcome. */
+async function startSessions(nodeCount: number, isSlow: (connection: number) => boolean = () => false) {
   const clock = new FakeClock();
-  const { context } = new CoordinatorSide(await createKeys(), [{ epoch: 1, nonce: "one" }], clock);
-  const { state } = nodes(2);
+  const coordinator = new CoordinatorSide(await createKeys(), [{ epoch: 1, nonce: "one" }], clock);
+  const { context } = coordinator;
+  const { state } = nodes(nodeCount);
   const links: Link[] = [];
   const sessions = new Sessions({
     dialer: {
       async openControlStream({ id }) {
         const link = createLink();
         link.agent.send({ type: "challenge", protocol: HANDSHAKE_VERSION, nodeId: id, nonce: "n", agentVersion: "1" });
-        // The first connection is the slow one.
-        if (links.push(link) > 1) link.agent.send(WELCOME);
+        if (!isSlow(links.push(link))) link.agent.send(WELCOME);
         return link.coordinator;
       },
     },
@@ -35,6 +36,11 @@ test("a late report from a replaced connection ends the open session, so that th
   });
   sessions.sync();
   await clock.advance(1);
+  return { clock, coordinator, state, links, sessions };
+}
+
+test("a late report from a replaced connection ends the open session, so that the agent reports again", async () => {
+  const { links, sessions } = await startSessions(2, (connection) => connection === 1);
   await until("n2 is connected", () => sessions.isOpen(nodeId("n2")));
   expect(await sessions.probeThrough(nodeId("n1"))).toBe(true);
   const [slow, , probe] = links;
@@ -52,37 +58,8 @@ test.each([
 ])(
   "a change that nothing waits for on %i nodes goes to %i at once, and to the others with a heartbeat",
   async (nodeCount, atOnceCount) => {
-    const clock = new FakeClock();
-    const coordinator = new CoordinatorSide(await createKeys(), [{ epoch: 1, nonce: "one" }], clock);
-    const { context } = coordinator;
-    const { state } = nodes(nodeCount);
-    const links: Link[] = [];
-    const sessions = new Sessions({
-      dialer: {
-        async openControlStream({ id }) {
-          const link = createLink();
-          link.agent.send({
-            type: "challenge",
-            protocol: HANDSHAKE_VERSION,
-            nodeId: id,
-            nonce: "n",
-            agentVersion: "1",
-          });
-          link.agent.send(WELCOME);
-          links.push(link);
-          return link.coordinator;
-        },
-      },
-      random: { bytes: (length) => new Uint8Array(length), fraction: () => 0 },
-      reconnectMs: () => 0,
-      state: () => state,
-      context: { ...context, trust: { ...context.trust, checkWelcome: async () => {} } },
-      onConnected: () => {},
-      pauseReason: () => undefined,
-    });
+    const { clock, coordinator, state, links, sessions } = await startSessions(nodeCount);
     const ids = [...state.node.values()].map(({ id }) => id);
-    sessions.sync();
-    await clock.advance(1);
     await until("all nodes are connected", () => ids.every((id) => sessions.isOpen(id)));
     const updatedCount = (): number =>
       links.filter((link) => link.coordinator.sent.filter(({ type }) => type === "assignments").length === 2).length;

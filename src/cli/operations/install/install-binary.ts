@@ -53,26 +53,27 @@ export function installBinary(context: CliContext): string {
  * `davit upgrade --back` finds them.
  */
 function keepEarlierBinaries(path: string): void {
-  mkdirSync(dirname(path), { recursive: true });
   for (const suffix of [".previous", ""])
-    if (existsSync(AGENT_BINARY + suffix) && !existsSync(path + suffix)) {
-      copyFileSync(AGENT_BINARY + suffix, `${path}.new`);
-      renameDurably(`${path}.new`, path + suffix);
-    }
+    if (existsSync(AGENT_BINARY + suffix) && !existsSync(path + suffix))
+      copyAtomically(AGENT_BINARY + suffix, path + suffix);
 }
 
-/** Copies one binary atomically. The previous binary is kept next to it, for `davit upgrade --back`. */
+/** Copies one binary. The previous binary is kept next to it, for `davit upgrade --back`. */
 function copyBinary(context: CliContext, from: string, to: string): void {
   if (from === to || hasSameContent(from, to)) return printResult(context, `${to} is up to date`);
-  mkdirSync(dirname(to), { recursive: true });
   if (existsSync(to)) {
     rmSync(`${to}.previous`, { force: true });
     linkSync(to, `${to}.previous`);
   }
+  copyAtomically(from, to);
+  printResult(context, `installed ${to}`);
+}
+
+function copyAtomically(from: string, to: string): void {
+  mkdirSync(dirname(to), { recursive: true });
   copyFileSync(from, `${to}.new`);
   chmodSync(`${to}.new`, 0o755);
   renameDurably(`${to}.new`, to);
-  printResult(context, `installed ${to}`);
 }
 
 function hasSameContent(path: string, otherPath: string): boolean {

@@ -8,16 +8,16 @@ import { blobsOf, type ImageBlob } from "#core/model/services/image.ts";
 import type { State } from "#core/model/world.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import type { PairNetwork, PeerStream } from "#ports/pair.ts";
+import { DialPolicy } from "#ssh/connection/dial-policy.ts";
 import { ConnectionPool } from "#ssh/links/connection-pool.ts";
 import type { MemberStream, NodeLinks } from "#ssh/links/node-links.ts";
-import { WatchedDialPolicy } from "../../agent-client/login-queue.ts";
 import { openSshConnections, type SharedSsh } from "../../agent-client/ssh-connections.ts";
 import { signerFactory } from "../../keys/start-up.ts";
 import { LayerSender } from "./layers.ts";
 import { type MemberDialer, type MemberRequest, readJsonLine, writeJsonLine } from "./member-socket.ts";
 
 export type SshPairNetwork = PairNetwork & {
-  readonly sharedSsh: SharedSsh & { readonly dialPolicy: WatchedDialPolicy };
+  readonly sharedSsh: SharedSsh;
   /** Returns a dialer whose streams each have a connection of their own. */
   readonly dialerOf: (node: Node, state: State) => MemberDialer;
   readonly sendBlobs: (standby: Node, blobs: readonly ImageBlob[], state: State) => Promise<void>;
@@ -28,7 +28,7 @@ export type SshPairNetwork = PairNetwork & {
 export function createSshPairNetwork(blobs: BlobStore, decrypt: (encrypted: string) => string): SshPairNetwork {
   const layers = new LayerSender(blobs);
   const pool = new ConnectionPool();
-  const sharedSsh = { dialPolicy: new WatchedDialPolicy(), pool };
+  const sharedSsh = { dialPolicy: new DialPolicy(), pool };
   let links: NodeLinks | undefined;
   const linksOf = (state: State): NodeLinks =>
     (links ??= openSshConnections(state, decrypt, undefined, sharedSsh).links);

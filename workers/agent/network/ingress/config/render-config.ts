@@ -62,8 +62,8 @@ const MAX_WORKER_RELOADS = 80;
  */
 const RETRIES = 14;
 /**
- * What a client may send of an HTTP/2 upload in one round trip. The default of 64 KiB allows 1.3 MB/s at 50 ms. More
- * would delay the connection's other requests longer, because they wait behind the data that a slow task has not read.
+ * What a client may send of an HTTP/2 upload in one round trip. The default of 64 KiB allows 1.3 MB/s at 50 ms. A window
+ * above 1 MiB would delay the connection's other requests longer: they wait behind data that a slow task has not read.
  */
 const UPLOAD_WINDOW_BYTES = 1024 * 1024;
 /**
