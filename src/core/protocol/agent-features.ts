@@ -66,11 +66,15 @@ export function firstProtocolWithProbe(kind: string): number | undefined {
   return Object.hasOwn(PROBES, kind) ? PROBES[kind as ProbeKind].since : undefined;
 }
 
+/** The scheduler asks about one template for each node. */
+const requirementsByTemplate = new WeakMap<TaskTemplate, readonly FeatureRequirement[]>();
+
 /** Returns the name of a feature in the template that the agent does not support, or undefined if it supports all. */
 export function findUnsupportedFeature(agent: Build | undefined, template: TaskTemplate): string | undefined {
-  for (const detect of FEATURE_DETECTORS) {
-    const requirement = detect(template);
-    if (requirement !== undefined && !supports(agent, requirement.needs)) return requirement.feature;
+  let requirements = requirementsByTemplate.get(template);
+  if (requirements === undefined) {
+    requirements = FEATURE_DETECTORS.flatMap((detect) => detect(template) ?? []);
+    requirementsByTemplate.set(template, requirements);
   }
-  return undefined;
+  return requirements.find(({ needs }) => !supports(agent, needs))?.feature;
 }

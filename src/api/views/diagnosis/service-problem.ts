@@ -44,13 +44,12 @@ function mainProblem(
   summary: ServiceSummary,
   usage: () => ClusterUsage,
 ): ServiceProblem | undefined {
-  const { service, activeTasks, hasNoTasksLeft } = summary;
+  const { service, activeTasks, healthy, hasNoTasksLeft } = summary;
   const taskProblem = activeTaskProblem(world, nowMs, service, activeTasks);
   if (taskProblem !== undefined && !CAUSES_OUTRANKED_BY_CRASH_LOOP.has(taskProblem.cause)) return taskProblem;
+  const problem = crashLoopProblem(world, nowMs, summary) ?? taskProblem ?? dependencyProblem(world, nowMs, summary);
+  if (problem !== undefined || (activeTasks.length > 0 && healthy.length === activeTasks.length)) return problem;
   return (
-    crashLoopProblem(world, nowMs, summary) ??
-    taskProblem ??
-    dependencyProblem(world, nowMs, summary) ??
     (hasNoTasksLeft ? firstTaskProblem(world, nowMs, service, usage) : endedTaskProblem(world, service, activeTasks)) ??
     slowStartProblem(world, nowMs, summary)
   );
