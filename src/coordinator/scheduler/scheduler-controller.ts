@@ -29,8 +29,13 @@ const MAX_PASSES = 20;
  */
 const MAX_STEPS = 200;
 /**
- * Threshold for a slow run. A slow run is followed by a pause of the same length, so that a flood of status reports
- * cannot keep the planner busy.
+ * A run that has taken this long ends with half as many steps. A lower limit for all runs would make placing slower,
+ * because each run first adds up the usage of all nodes.
+ */
+const LONG_RUN_MS = 50;
+/**
+ * Threshold for a slow run. A slow run is followed by a pause of the same length, up to LONG_RUN_MS, so that a flood of
+ * status reports cannot keep the planner busy.
  */
 const SLOW_RUN_MS = 20;
 /** Delay after a failed run. Rejected commits are rare, and a persistent error must not flood the log. */
@@ -109,7 +114,7 @@ export class SchedulerController extends Controller {
     this.#wakeAtMs = wakeAtMs;
     if (isTruncated) this.wake();
     for (const step of steps) log.info(step);
-    if (this.isRunPending && durationMs > SLOW_RUN_MS) await clock.sleep(durationMs);
+    if (this.isRunPending && durationMs > SLOW_RUN_MS) await clock.sleep(Math.min(durationMs, LONG_RUN_MS));
     // The steps of all other services are committed. Failing the run now shows the error in `davit status`.
     const reasons = [...errors].map(([name, error]) => `cannot plan ${name}: ${reasonOf(error)}`);
     if (reasons.length > 0) throw new Error(reasons.join("; "), { cause: errors.values().next().value });
@@ -138,17 +143,18 @@ export class SchedulerController extends Controller {
     const startedMs = clock.bootMs();
     const errors = new Map<string, unknown>();
     const onServiceError = ({ name }: { readonly name: string }, error: unknown): void => void errors.set(name, error);
+    const isFull = (stepCount: number): boolean => isRunFull(stepCount, clock.bootMs() - startedMs);
     let recheckedIds: readonly string[] | undefined;
     const planOf = (plannedState: State): Plan => {
       const world = worldOf(plannedState);
       const isUpToDate = this.#upToDateServices.skipPredicate(world, nowMs);
       const isFirstPass = recheckedIds === undefined;
       recheckedIds ??= this.#upToDateServices.evictOverdue(nowMs, startedMs);
-      const result = plan(world, nowMs, newId, nextRunTime, { limit: MAX_STEPS, isUpToDate, onServiceError });
+      const result = plan(world, nowMs, newId, nextRunTime, { isFull, isUpToDate, onServiceError });
       this.#upToDateServices.add(result.upToDate, startedMs);
       // Look for missed changes only if this plan used the committed state. Otherwise the state includes other changes
       // from the same commit batch, which the cache has not seen yet.
-      if (isFirstPass && plannedState === this.context.queue.state)
+      if (isFirstPass && plannedState === this.context.queue.state && !isFull(result.steps.length))
         this.#logMissedChanges(recheckedIds, result, plannedState);
       return result;
     };
@@ -160,8 +166,8 @@ export class SchedulerController extends Controller {
     const volumeChanges = [...usedCopies, ...relocation.changes];
     const output: PlanOutput = { changes: [...volumeChanges], events: [...relocation.events], steps: [], passes: 0 };
     this.#upToDateServices.trackChanges(volumeChanges);
-    const nextPlan = this.#planUntilEmpty(draft, planOf, output);
-    const isTruncated = output.steps.length >= MAX_STEPS;
+    const nextPlan = this.#planUntilEmpty(draft, planOf, output, isFull);
+    const isTruncated = isFull(output.steps.length);
     const { changes, events, steps } = output;
     const durationMs = clock.bootMs() - startedMs;
     const wakeAtMs = earlier(earlier(nextPlan.wakeAtMs, relocation.wakeAtMs), this.#upToDateServices.nextWakeAtMs);
@@ -173,7 +179,7 @@ export class SchedulerController extends Controller {
    * late.
    */
   #logMissedChanges(recheckedIds: readonly string[], { steps, upToDate }: Plan, state: State): void {
-    if (recheckedIds.length === 0 || steps.length >= MAX_STEPS) return;
+    if (recheckedIds.length === 0) return;
     const upToDateIds = new Set<string>(upToDate.map(({ id }) => id));
     for (const id of recheckedIds.filter((candidate) => !upToDateIds.has(candidate)))
       this.context.log.error(PLANNER_BUGS.missedChange, {
@@ -185,7 +191,12 @@ export class SchedulerController extends Controller {
   /**
    * Applies plans to the draft until the plan is empty or the step limit is reached. Returns the last plan.
    */
-  #planUntilEmpty(draft: DraftState, planOf: (plannedState: State) => Plan, output: PlanOutput): Plan {
+  #planUntilEmpty(
+    draft: DraftState,
+    planOf: (plannedState: State) => Plan,
+    output: PlanOutput,
+    isFull: (stepCount: number) => boolean,
+  ): Plan {
     let nextPlan = planOf(draft.state);
     while (nextPlan.steps.length > 0) {
       output.passes += 1;
@@ -202,7 +213,7 @@ export class SchedulerController extends Controller {
         this.#upToDateServices.trackChanges(stepChanges);
         output.changes.push(...stepChanges);
       }
-      if (output.steps.length >= MAX_STEPS) break;
+      if (isFull(output.steps.length)) break;
       nextPlan = planOf(draft.state);
     }
     return nextPlan;
@@ -215,6 +226,10 @@ export class SchedulerController extends Controller {
     const maxSleepMs = this.#upToDateServices.hasOverdueServices(clock.bootMs()) ? RECHECK_SLEEP_MS : MAX_SLEEP_MS;
     return Math.min(Math.max(delayMs, 1), maxSleepMs);
   }
+}
+
+export function isRunFull(stepCount: number, durationMs: number): boolean {
+  return stepCount >= (durationMs < LONG_RUN_MS ? MAX_STEPS : MAX_STEPS / 2);
 }
 
 function earlier(a: number | undefined, b: number | undefined): number | undefined {

@@ -61,10 +61,10 @@ export type UpToDateService = UpToDateUntil & { readonly id: ServiceId };
 
 export type PlanScope = {
   /**
-   * The maximum number of steps. Planning stops after the service whose steps reach this limit. The steps of one
-   * service are never split, so that each plan is self-contained.
+   * Whether this many steps are enough for one plan. It is asked before each service. The steps of one service are
+   * never split, so that each plan is self-contained.
    */
-  readonly limit?: number;
+  readonly isFull?: (stepCount: number) => boolean;
   /** Whether an earlier plan found the service up to date and that result still holds. Such a service is skipped. */
   readonly isUpToDate?: (id: string) => boolean;
   /** Is told of a service for which planning throws. The plan then leaves that service out. Default: the plan throws. */
@@ -96,7 +96,7 @@ function planServices(
   nowMs: number,
   newId: IdSource,
   nextRunTime: NextRunTime,
-  { limit = Number.POSITIVE_INFINITY, isUpToDate = () => false }: PlanScope,
+  { isFull = () => false, isUpToDate = () => false }: PlanScope,
 ): Plan | { readonly service: Service; readonly error: unknown } {
   const view = new ClusterView(world, nowMs);
   const builder = new PlanBuilder(view, newId);
@@ -106,7 +106,7 @@ function planServices(
   const isSkipped = (id: string): boolean => isUpToDate(id) && world.state.service.has(id);
   const tasksByService = groupTasks(world, isSkipped);
   for (const id of serviceIdsToPlan(world, view, tasksByService, isSkipped)) {
-    if (steps.length >= limit) return { steps, wakeAtMs: view.wakeAtMs, upToDate };
+    if (isFull(steps.length)) return { steps, wakeAtMs: view.wakeAtMs, upToDate };
     const service = world.state.service.get(id);
     const tasks = tasksByService.get(id) ?? [];
     if (service === undefined) {
