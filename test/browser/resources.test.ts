@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
 import { recordRunFailure } from "#core/commands/backups/backup-results.ts";
+import { resolveService } from "#core/commands/base/resolve.ts";
 import { encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
 import { confinedTo } from "#test/api/confined/set-up.ts";
 import { deploy } from "#test/api/serving.ts";
@@ -198,6 +199,18 @@ test("the overview names the data without a backup, and each stack shows its las
   await expectText(page.getByRole("row"), /^wiki.*backed up.*8\.0 KiB/);
   await page.getByRole("link", { name: "shop", exact: true }).click();
   await expectText(main, /Last backupbackup failed.*no space/);
+});
+
+test("a finished migration is not a missing task", async () => {
+  const { page, main, client, backend } = await openShop();
+  await deploy(client, composeStack("blog", { web: {}, migrate: { restart: "no" } }));
+  backend.run(30_000);
+  const [task] = backend.model.tasks(resolveService(backend.model.state, "blog_migrate").id);
+  backend.model.status(task?.id ?? expect.fail("no task"), { state: "complete", exitCode: 0, exhausted: true });
+  backend.run(10_000);
+  await navigate(page, "stacks/blog");
+  await expectText(main, /Healthy tasks\s*1 of 1/);
+  expect(await main.innerText()).not.toContain("0 of");
 });
 
 test("with a confined token, the list of stacks works without asking for the cluster's backups", async () => {

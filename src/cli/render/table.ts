@@ -7,8 +7,10 @@ import { toSingleLine } from "../base/sanitize.ts";
 import { wrapWords } from "../base/wrap.ts";
 import { type Column, fitColumns, widthOf } from "./fit-table.ts";
 
-/** A text, or one text for a pipe and another for a terminal. */
-export type Cell = string | { readonly pipe: string; readonly terminal: string };
+/** A text, or one text for a pipe and another for a terminal. `narrow` replaces the latter if its column does not fit. */
+export type Cell = string | { readonly pipe: string; readonly terminal: string; readonly narrow?: string };
+
+type Output = "pipe" | "terminal" | "narrow";
 
 const NOTE_INDENT = "    ";
 
@@ -27,17 +29,26 @@ export function renderTable(
   width?: number,
   dispensable: readonly string[] = [],
 ): string {
-  const textOf = (cell: Cell = ""): string => {
-    const { pipe, terminal } = typeof cell === "string" ? { pipe: cell, terminal: cell } : cell;
-    return toSingleLine(width === undefined ? pipe : withShortReferences(terminal));
-  };
-  const columns = heading.map((name, index) => ({ name, cells: rows.map((row) => textOf(row[index])) }));
-  if (width === undefined || rows.length === 0) return renderLines(columns).join("\n");
-  const { inRow, notes } = fitColumns(columns, width, dispensable);
+  const columnsFor = (output: Output): readonly Column[] =>
+    heading.map((name, index) => ({ name, cells: rows.map((row) => textOf(row[index] ?? "", output)) }));
+  if (width === undefined || rows.length === 0) return renderLines(columnsFor("pipe")).join("\n");
+  const usual = fitColumns(columnsFor("terminal"), width, dispensable);
+  const isTooWide = (name: string, index: number): boolean =>
+    rows.some((row) => hasNarrowText(row[index] ?? "")) && !usual.inRow.some((column) => column.name === name);
+  const { inRow, notes } = heading.some(isTooWide) ? fitColumns(columnsFor("narrow"), width, dispensable) : usual;
   const [first, ...lines] = renderLines(inRow);
   const notesOf = (row: number): readonly string[] =>
     notes.flatMap(({ cells }) => wrapWords(cells[row] ?? "", width, NOTE_INDENT));
   return [first, ...lines.flatMap((line, row) => [line, ...notesOf(row)])].join("\n");
+}
+
+function hasNarrowText(cell: Cell): boolean {
+  return typeof cell !== "string" && cell.narrow !== undefined;
+}
+
+function textOf(cell: Cell, output: Output): string {
+  const text = typeof cell === "string" ? cell : (cell[output] ?? cell.terminal);
+  return toSingleLine(output === "pipe" ? text : withShortReferences(text));
 }
 
 function renderLines(columns: readonly Column[]): readonly string[] {

@@ -6,7 +6,7 @@ import { withBrackets } from "#core/base/ip-address.ts";
 import { type CliContext, printResult } from "../base/context.ts";
 import { sanitize } from "../base/sanitize.ts";
 import { type Colorize, createColorizer, noColor, type Tone } from "./color.ts";
-import { renderTable, tableWidth, truncatedInPipe } from "./table.ts";
+import { type Cell, renderTable, tableWidth, truncatedInPipe } from "./table.ts";
 
 /** Maximum width of the REASON column in a pipe. `--json` shows longer reasons in full. */
 const MAX_REASON_WIDTH = 100;
@@ -38,7 +38,7 @@ export function renderTasks(
   const rows = tasks.map((task) => [
     shortId(task.id),
     task.name,
-    shortImage(task.image),
+    imageCell(shortImage(task.image)),
     task.node ?? "-",
     paint(toneOf(task), formatTaskState(task)),
     formatAge(task.stateAt, nowMs),
@@ -46,13 +46,19 @@ export function renderTasks(
     truncatedInPipe(sanitize(task.reason), MAX_REASON_WIDTH),
   ]);
   // Only its ID tells a task from the one that it replaces.
-  const dispensable = new Set(tasks.map(({ name }) => name)).size === tasks.length ? ["ID"] : [];
+  const hasUniqueNames = new Set(tasks.map(({ name }) => name)).size === tasks.length;
+  const dispensable = hasUniqueNames ? ["ID", "SINCE", "IMAGE"] : ["SINCE", "ID", "IMAGE"];
   return renderTable(
     ["ID", "NAME", "IMAGE", "NODE", "STATE", "SINCE", "HOST PORTS", "REASON"],
     rows,
     width,
     dispensable,
   );
+}
+
+/** A narrow terminal does without the registry and the folders, so that a healthy task has one line. */
+function imageCell(image: string): Cell {
+  return { pipe: image, terminal: image, narrow: image.slice(image.lastIndexOf("/") + 1) };
 }
 
 export function formatHostPort({ hostIp, published, target, protocol }: TaskView["hostPorts"][number]): string {

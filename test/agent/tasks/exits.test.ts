@@ -99,6 +99,20 @@ describe("container exits", () => {
     expect(world.status(1)?.reason).toMatch(/^it ended by itself with exit code 0/);
   });
 
+  test.each([
+    [0, /^it ended by itself with exit code 0$/],
+    [1, /^exit code 1; it gets no further attempt$/],
+  ])(
+    "a task that runs once and exits with %i mentions further attempts only if it has failed",
+    async (code, reason) => {
+      const world = await new AgentWorld().start();
+      await world.assign(taskAssignmentOf(1, { restart: { ...UNLIMITED_RESTARTS, condition: "none" } }));
+      world.engine.exit("c1", code);
+      await world.clock.advance(100);
+      expect(world.status(1)?.reason).toMatch(reason);
+    },
+  );
+
   test("a task without a memory limit that the kernel kills blames the host, and advises a limit", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1));

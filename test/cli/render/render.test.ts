@@ -11,7 +11,7 @@ import { renderTasks } from "#cli/render/tasks.ts";
 import { formatAge, formatDuration } from "#client/units.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
-import { renderScreen } from "../harness.ts";
+import { renderScreen } from "../screen.ts";
 import { nodeView, NOW_MS, taskView } from "../views.ts";
 
 describe("tables", () => {
@@ -72,9 +72,26 @@ describe("tables", () => {
     );
     expect(text).not.toMatch(/.{81}/);
     expect(text.replaceAll("\n    ", " ")).toContain(
-      `shop_web1xxx  shop_web.1  n1    running (healthy)  60 s image: ${image} ${reason}\n`,
+      `shop_web1xxx  shop_web.1  an-application:v1  n1    running (healthy)  60 s ${reason}\n`,
     );
   });
+
+  test.each([
+    ["shop_worker.1", "registry.example.org:5000/django:badworker", "django:badworker"],
+    ["immich_server.1", "ghcr.io/immich-app/immich-server:v1.135.3", "immich-server:v1.135.3"],
+    ["shop_web.1", `registry.example.org/web:${"0123456789".repeat(4)}`, "running (healthy)"],
+  ])(
+    "at 80 columns, the healthy task %s with the image %s has one line, also during an update",
+    (name, image, shown) => {
+      const task = taskView(name, { image, hostPorts: [{ published: 8080, target: 80, protocol: "tcp" }] });
+      for (const tasks of [[task], [task, task]]) {
+        const lines = renderTasks(tasks, NOW_MS, undefined, 80).split("\n");
+        expect(lines.slice(1)).toEqual(tasks.map(() => expect.stringContaining(shown)));
+        expect(lines.filter((line) => line.length > 80)).toEqual([]);
+      }
+      expect(renderTasks([task], NOW_MS, undefined, 200)).toContain(image);
+    },
+  );
 
   test("a message below a row is not broken inside a quoted command", () => {
     expect(renderTable(["NAME", "REASON"], [["db", "please run `docker volume create x`."]], 30)).toBe(

@@ -1,6 +1,7 @@
 // Defines the `davit service` commands, except `logs` and `exec`, which have their own files.
 
 import { buildCommand } from "@stricli/core";
+import { expectedTaskCount, hasOnlyCompletedTasks } from "#client/task-counts.ts";
 import { shortId, shortImage } from "#client/units.ts";
 import type { NodeExplainView, ServiceExplainView, ServicePatch, ServiceView } from "#contract/services/services.ts";
 import { DavitError } from "#core/base/errors.ts";
@@ -99,9 +100,9 @@ export function renderServices(services: readonly ServiceView[], width?: number)
   ]);
 }
 
-/** A task that has completed is not missing. */
-function healthCell({ healthy, desired, completed = 0 }: ServiceView): Cell {
-  const terminal = completed > 0 && completed >= desired ? "completed" : `${healthy}/${desired - completed}`;
+function healthCell(service: ServiceView): Cell {
+  const { healthy, desired } = service;
+  const terminal = hasOnlyCompletedTasks(service) ? "completed" : `${healthy}/${expectedTaskCount(service)}`;
   return { pipe: `${healthy}/${desired}`, terminal };
 }
 

@@ -12,7 +12,7 @@ import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
 import { PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, requireProject } from "../../operations/project/project.ts";
 import { singleServiceArgument } from "../../operations/project/short-names.ts";
 import { withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
-import { renderTable, tableWidth, truncate, truncatedInPipe } from "../../render/table.ts";
+import { type Cell, renderTable, tableWidth, truncate, truncatedInPipe } from "../../render/table.ts";
 
 type LsFlags = { readonly stack?: string; readonly json: boolean };
 
@@ -207,15 +207,19 @@ export function renderHistory(versions: readonly VersionHistoryView[], nowMs: nu
     version.stable ? "stable" : "",
     outcomeOf(version),
     truncatedInPipe(describeChanges(version), 60),
-    version.lacks === undefined
-      ? truncatedInPipe(version.outcome?.message ?? "", 100)
-      : `cannot return: its ${version.lacks} was removed`,
+    version.lacks === undefined ? messageCell(version) : `cannot return: its ${version.lacks} was removed`,
   ]);
   return renderTable(
     ["VERSION", "CREATED", "BY", ...(hasCommits ? ["COMMIT"] : []), "STABLE", "RESULT", "CHANGES", "MESSAGE"],
     rows,
     width,
   );
+}
+
+/** The message of a rollout that has just begun names the changes, which have their own column. */
+function messageCell(version: VersionHistoryView): Cell {
+  const message = version.outcome?.message ?? "";
+  return { pipe: truncate(message, 100), terminal: message === describeChanges(version) ? "" : message };
 }
 
 /**

@@ -1,6 +1,7 @@
 // Defines the `davit stack` commands.
 
 import { buildCommand } from "@stricli/core";
+import { expectedTaskCount } from "#client/task-counts.ts";
 import { DavitError } from "#core/base/errors.ts";
 import {
   askYesNo,
@@ -41,7 +42,7 @@ const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     const rows = stacks.map(({ name, services, healthy, desired, state, completed, stopped, expiresAt = "" }) => [
       name,
       String(services),
-      { pipe: `${healthy}/${desired}`, terminal: `${healthy}/${Math.max(0, desired - (completed ?? 0))}` },
+      { pipe: `${healthy}/${desired}`, terminal: `${healthy}/${expectedTaskCount({ desired, completed })}` },
       [state, ...(completed ? [`(${completed} completed)`] : []), ...(stopped ? [`(${stopped} stopped)`] : [])].join(
         " ",
       ),

@@ -1,6 +1,7 @@
 // Renders the start page: problems, rollouts, and a card for each node and service.
 
 import type { VNode } from "preact";
+import { expectedTaskCount, hasOnlyCompletedTasks } from "#client/task-counts.ts";
 import type { IngressRouteView } from "#contract/network/ingress.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
@@ -124,7 +125,8 @@ export function ServiceGrid({ cluster, services, routes }: ServiceGridProps): VN
 
 /** Renders one service. Tasks on an unreachable node (`unseenSince` is set) do not count as running. */
 function ServiceSummary({ cluster, service }: { readonly cluster: Cluster; readonly service: ServiceView }): VNode {
-  const { id, name, image, healthy, desired } = service;
+  const { id, name, image, healthy } = service;
+  const expected = expectedTaskCount(service);
   const status = serviceStatus(cluster, service);
   const usage = usageStore.value?.services.find((entry) => entry.id === id);
   const runningTasks = cluster.tasksByService
@@ -142,10 +144,12 @@ function ServiceSummary({ cluster, service }: { readonly cluster: Cluster; reado
         <ImageName image={image} />
         {nodes.length > 0 && ` on ${nodes.length > 3 ? pluralize(nodes.length, "node") : nodes.join(", ")}`}
       </span>
-      <span class="row">
-        <Bar fraction={healthy / desired} />
-        {healthy} of {pluralize(desired, "task")}
-      </span>
+      {!hasOnlyCompletedTasks(service) && (
+        <span class="row">
+          <Bar fraction={healthy / expected} />
+          {healthy} of {pluralize(expected, "task")}
+        </span>
+      )}
       <span class="dim">
         {usage?.cpuCores !== undefined && `CPU ${percent(usage.cpuCores)} · `}
         {usage?.memoryBytes !== undefined && formatBytes(usage.memoryBytes)}

@@ -3,6 +3,7 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import { expectedTaskCount, hasOnlyCompletedTasks } from "#client/task-counts.ts";
 import { shortImage } from "#client/units.ts";
 import type { VersionHistoryView } from "#contract/services/rollouts.ts";
 import type { ServiceDetailView, ServiceView } from "#contract/services/services.ts";
@@ -115,7 +116,9 @@ function ServiceHeader({ cluster, service }: ServiceProps): VNode {
           Image: !isServerlessFunction(service) && shortImage(service.image),
           Version: service.version,
           Healthy:
-            !isJob && `${service.healthy} of ${service.desired}${mode.kind === "global" ? ", one on each node" : ""}`,
+            !isJob &&
+            !hasOnlyCompletedTasks(service) &&
+            `${service.healthy} of ${expectedTaskCount(service)}${mode.kind === "global" ? ", one on each node" : ""}`,
           Ports: ports
             .map(
               ({ published: { from, to }, target, protocol }) =>

@@ -1,6 +1,7 @@
 // Renders the list of stacks, and the page of one stack with its services, deployments and resources.
 
 import type { VNode } from "preact";
+import { expectedTaskCount } from "#client/task-counts.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import { stackBackupOf } from "../../model/cluster-backups.ts";
 import { type Cluster, sortedByName } from "../../model/cluster.ts";
@@ -78,9 +79,9 @@ function routesOf<Route extends { readonly service: string }>(
 }
 
 function describeHealthyTasks({ cluster, services }: StackProps): string {
-  const sum = (field: "healthy" | "desired"): number =>
-    services.reduce((total, service) => total + (cluster.jobs.has(service.id) ? 0 : service[field]), 0);
-  return `${sum("healthy")} of ${sum("desired")}`;
+  const sum = (countOf: (service: ServiceView) => number): number =>
+    services.reduce((total, service) => total + (cluster.jobs.has(service.id) ? 0 : countOf(service)), 0);
+  return `${sum(({ healthy }) => healthy)} of ${sum(expectedTaskCount)}`;
 }
 
 function StackPage({ cluster, name, tab }: PageProps): VNode {

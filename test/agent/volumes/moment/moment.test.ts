@@ -220,7 +220,7 @@ test("a moment cannot be read after the coordinator has released it", async () =
   expect(() => heldViewOf(id ?? "", "data")).toThrow("was interrupted");
 });
 
-test("an export says whether it shows one moment", async () => {
+test("an export says whether it is crash-consistent", async () => {
   const client = createVolumeClient(localTransports(host) as VolumeClientInput);
   const exportData = (backup?: object) => client.exportArchive(host.node, { name: "data", backup } as Volume);
   write("head -c 30M /dev/urandom > film");

@@ -4,7 +4,8 @@ import { expect, test } from "vitest";
 import { EXIT } from "#cli/base/exit-codes.ts";
 import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
-import { Harness, renderScreen } from "../../harness.ts";
+import { Harness } from "../../harness.ts";
+import { renderScreen } from "../../screen.ts";
 
 async function shop(): Promise<Serving> {
   const serving = await serve();

@@ -12,7 +12,8 @@ import { createKeyPair } from "#ssh/base/key-pair.ts";
 import { fingerprint, hostKeyError } from "#ssh/keys/host-keys.ts";
 import { deploy, serve, type Serving } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
-import { Harness, type HarnessOptions, renderScreen } from "../../harness.ts";
+import { Harness, type HarnessOptions } from "../../harness.ts";
+import { renderScreen } from "../../screen.ts";
 
 const STEPS: readonly JoinProgress[] = [
   { step: "connect", state: "done", message: "logged in as root", elapsedMs: 50 },

@@ -1,6 +1,7 @@
 // Tests the davit rollout commands: their output, how long they wait, and their exit codes.
 
 import { describe, expect, test } from "vitest";
+import { renderHistory } from "#cli/commands/services/rollout.ts";
 import type { UpdateStrategy } from "#core/model/services/update-policy.ts";
 import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
@@ -85,6 +86,17 @@ describe("rollout lists", () => {
     const { cli } = await deployWeb(CANARY);
     expect(await cli.run("rollout", "ls")).toBe(0);
     expect(cli.stdout).toBe("there are no rollouts: no service has changed since it was first deployed\n");
+  });
+
+  test("on a terminal, rollout history names a running change once", async () => {
+    const { backend, cli } = await deployWeb(GREEN);
+    await cli.run("service", "update", "shop_web", "--image", "web:v2", "--detach");
+    backend.run(100);
+    cli.stdout = "";
+    await cli.run("rollout", "history", "shop_web", "--json");
+    const versions = JSON.parse(cli.stdout);
+    const count = (width?: number) => renderHistory(versions, 0, width).split("web:v1 → web:v2").length - 1;
+    expect([count(), count(80)]).toEqual([2, 1]);
   });
 
   test("rollout history shows each version with its author, changes and outcome, as a table or as JSON", async () => {

@@ -3,7 +3,8 @@
 import { expect, test } from "vitest";
 import { ProgressPrinter } from "#cli/operations/wait/progress.ts";
 import { statusOf, waitReasonOf } from "#cli/operations/wait/service-status.ts";
-import { Harness, renderScreen } from "../../harness.ts";
+import { Harness } from "../../harness.ts";
+import { renderScreen } from "../../screen.ts";
 import { progressView, taskView } from "../../views.ts";
 
 const DONE = { state: "converged", done: true, healthy: 2, updated: 2, message: "every task is healthy" } as const;

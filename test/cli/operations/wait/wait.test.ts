@@ -8,8 +8,9 @@ import { recordDataDeleted } from "#core/commands/volumes/volume-deletions.ts";
 import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { UNTIL_DONE } from "#test/fakes/world-model.ts";
-import { Harness, type HarnessOptions, renderScreen } from "../../harness.ts";
+import { Harness, type HarnessOptions } from "../../harness.ts";
 import { localProject } from "../../local-project.ts";
+import { renderScreen } from "../../screen.ts";
 import { progressView, taskView } from "../../views.ts";
 
 async function deployWeb(options: HarnessOptions = {}): Promise<Serving & { readonly cli: Harness }> {

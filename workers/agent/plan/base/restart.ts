@@ -33,7 +33,8 @@ export function decideRetry(run: TaskRun, attempt: EndedAttempt): RetryDecision 
     return { isLastAttempt: true, reason: "" };
   if (attempt.interrupted && !(attempt.isJob && policy.condition === "none"))
     return { retryAtMs: nowMs, quickExitsInARow: 0 };
-  if (policy.condition === "none") return { isLastAttempt: true, reason: "it gets no further attempt" };
+  if (policy.condition === "none")
+    return { isLastAttempt: true, reason: attempt.succeeded ? "" : "it gets no further attempt" };
   // A time in the future is from before the clock was set back, as at the boot of a device without a battery.
   const isInWindow = (atMs: number): boolean => Math.abs(nowMs - atMs) < policy.windowMs;
   const recentRetries = policy.windowMs === 0 ? run.retriedAtMs : run.retriedAtMs.filter(isInWindow);
