@@ -75,13 +75,28 @@ function withPage(assets: Assets): Bun.BunPlugin {
   };
 }
 
-type Target = { readonly name: string; readonly bunTarget: Bun.Build.CompileTarget; readonly runtime: string };
+type Target = {
+  readonly name: string;
+  readonly bunTarget: Bun.Build.CompileTarget;
+  readonly runtime: string;
+  /** A command that signs the binary, whose path is added to it. */
+  readonly signer?: readonly string[] | undefined;
+};
+
+/**
+ * For Intel Macs, Bun leaves the signature of its runtime in the binary, where it is no longer valid. Either program
+ * replaces it with an ad-hoc signature. A build works without them, but scripts/package.ts refuses that binary.
+ */
+function findMacSigner(): readonly string[] | undefined {
+  if (process.platform === "darwin") return ["codesign", "--force", "--sign", "-"];
+  return Bun.which("llvm-objcopy") === null ? undefined : ["llvm-objcopy"];
+}
 
 const TARGETS: readonly Target[] = [
   { name: "linux-x64", bunTarget: "bun-linux-x64-baseline", runtime: "bun-linux-x64-baseline" },
   { name: "linux-arm64", bunTarget: "bun-linux-arm64", runtime: "bun-linux-aarch64" },
   { name: "darwin-arm64", bunTarget: "bun-darwin-arm64", runtime: "bun-darwin-aarch64" },
-  { name: "darwin-x64", bunTarget: "bun-darwin-x64", runtime: "bun-darwin-x64" },
+  { name: "darwin-x64", bunTarget: "bun-darwin-x64", runtime: "bun-darwin-x64", signer: findMacSigner() },
 ];
 
 async function main(): Promise<number> {
@@ -97,7 +112,7 @@ async function main(): Promise<number> {
   const inputs = await inputsHash();
   const failed: string[] = [];
   for (const target of TARGETS.filter(({ name }) => wanted.includes(name))) {
-    const problem = await build(target, out, inputs);
+    const problem = await build(target, out, [inputs, ...(target.signer ?? [])].join(" "));
     if (problem === undefined) continue;
     failed.push(target.name);
     console.error(`build: ${target.name}: ${problem}`);
@@ -159,6 +174,8 @@ async function compile(target: Target, unfinished: string, licenses: string): Pr
   }
   const outside = externalImports(built.metafile);
   if (outside.length > 0) return `these imports would be looked up in the user's folder: ${outside.join(", ")}`;
+  const signed = target.signer && Bun.spawnSync([...target.signer, unfinished]);
+  if (signed?.success === false) return `${target.signer?.[0]} could not sign it: ${signed.stderr.toString()}`;
   await chmod(unfinished, 0o755);
   await writeFile(licenses, await renderLicenses(ROOT, [...Object.keys(built.metafile?.inputs ?? {}), ...page.inputs]));
   return await checkRuntime(target);

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { Packer } from "./package/archive.ts";
 import { PLATFORMS, writeReleaseFolder } from "./package/folder.ts";
+import { signatureFault } from "./package/mac-signature.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 const DIST = join(ROOT, "dist");
@@ -31,6 +32,13 @@ async function main(): Promise<number> {
   // Remove the leftovers of an earlier version or an aborted run.
   rmSync(OUT, { recursive: true, force: true });
   const binaries = new Map(PLATFORMS.map((platform) => [platform, readFileSync(join(DIST, `davit-${platform}`))]));
+  for (const [platform, binary] of binaries) {
+    const fault = platform.startsWith("darwin-") ? signatureFault(binary) : undefined;
+    if (fault === undefined) continue;
+    const hint = platform === "darwin-x64" ? ". Install llvm-objcopy (apt-get install llvm), and try again" : "";
+    console.error(`package: macOS may refuse davit-${platform}: ${fault}${hint}`);
+    return 1;
+  }
   const licenses = readFileSync(join(DIST, "LICENSES.txt"));
   await writeReleaseFolder(OUT, { binaries, licenses, debianRevision: revision, url }, new Packer());
   for (const name of readdirSync(OUT).sort())

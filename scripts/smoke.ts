@@ -61,6 +61,10 @@ async function install(): Promise<void> {
     fetch: ({ url }) => new Response(Bun.file(join(folder, basename(url)))),
   });
   await runOrThrow(["sh", "-c", 'curl -fsSL "$0/install.sh" | sh -s "$0"', server.url.origin], options);
+  if (process.platform === "darwin") {
+    await runOrThrow(["codesign", "--verify", "--strict", binary], options);
+    console.log("smoke: macOS accepts the binary's signature");
+  }
   check("one line installs this version", await davit("--version"), packageJson.version);
   check("the binary has the manual", await davit("help tutorial"), "davit init");
 }
