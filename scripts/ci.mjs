@@ -12,12 +12,14 @@ const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
 const SUITES = [
   ["run", "check", "--", "tools"],
   ["test"],
+  ["test", "--", "slow-unit", "root-unit", "browser", "stories"],
   [
     "run",
     "test:release",
     "--",
     "seeds",
     "tutorial",
+    "examples",
     "takeover-upgrade",
     "plain-updates",
     "quick-releases",

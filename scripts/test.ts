@@ -1,18 +1,28 @@
 // Runs the parts of the test suite that a command includes, or those that are named, and adds up their results.
+// A part's output goes to a log, and is shown only if it fails. Named files show theirs as they run.
 // Usage: bun scripts/test.ts check|test|release|long|extended|kernel|standby|swarm|tutorial [PART|FILE]…
 
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { reasonOf } from "#core/base/errors.ts";
 import { type Part, selectSteps, type Step } from "./test/parts.ts";
 import { Processes } from "./test/processes.ts";
 import { Progress } from "./test/progress.ts";
-import { type Counts, countTests, type FileReport, leftOut, type Result, summarise } from "./test/results.ts";
+import {
+  type Counts,
+  countTests,
+  failureDetails,
+  type FileReport,
+  leftOut,
+  type Result,
+  summarise,
+} from "./test/results.ts";
 
 const ROOT = dirname(import.meta.dirname);
 const BIN = join(ROOT, "node_modules", ".bin");
+const LOGS = join("dist", "test-logs");
 /** Chromium aborts requests whenever a network interface changes, so it gets a network with nothing but loopback. */
 const IN_OWN_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"];
 
@@ -21,8 +31,9 @@ const [command = "", ...words] = process.argv.slice(2);
 const steps = readSteps();
 const obstacles = setUp();
 const scratch = mkdtempSync(join(tmpdir(), "davit-test-"));
-const processes = new Processes(join(scratch, "background.log"), needs("lab") && obstacles.lab === undefined);
+const processes = new Processes(needs("lab") && obstacles.lab === undefined);
 const progress = command === "release" ? new Progress(ROOT) : undefined;
+let startedCount = 0;
 
 function readSteps(): readonly Step[] {
   try {
@@ -51,9 +62,9 @@ function setUp(): { readonly root?: string; readonly lab?: string } {
     : {};
 }
 
-async function execute({ part, files }: Step, isBackground: boolean): Promise<Counts> {
+async function execute({ part, files }: Step, isBackground: boolean, log?: string): Promise<Counts> {
   if (part.kind === "program") {
-    const status = await processes.run(part.argv.with(0, join(BIN, part.argv[0] ?? "")), isBackground);
+    const status = await processes.run(part.argv.with(0, join(BIN, part.argv[0] ?? "")), isBackground, log);
     const failures = status === 0 ? [] : [`${part.argv.join(" ")} ended with ${status}`];
     return { passed: 1 - failures.length, skipped: 0, failures };
   }
@@ -61,11 +72,24 @@ async function execute({ part, files }: Step, isBackground: boolean): Promise<Co
   const vitest = [join(BIN, "bun"), "--bun", "run", "vitest", "run", "--config", part.config];
   const reporters = ["--reporter=default", "--reporter=json", `--outputFile.json=${report}`];
   const argv = [...(part.hasOwnNetwork ? IN_OWN_NETWORK : []), ...vitest, ...reporters, ...files];
-  const status = await processes.run(argv, isBackground);
+  const status = await processes.run(argv, isBackground, log);
   if (!existsSync(report))
     return { passed: 0, skipped: 0, failures: [`${part.name} ended with ${status}, without a report`] };
   const { testResults } = JSON.parse(readFileSync(report, "utf8")) as { testResults: readonly FileReport[] };
   return countTests(files, testResults, status);
+}
+
+/** Runs a step with one line of progress, and shows the details if it fails. */
+async function executeQuietly(step: Step, isBackground: boolean): Promise<Counts> {
+  const log = join(LOGS, `${step.part.name}.log`);
+  mkdirSync(LOGS, { recursive: true });
+  startedCount += 1;
+  const fileCount = step.files.length > 1 ? ` (${step.files.length} files)` : "";
+  console.log(`[${startedCount}/${steps.length}] ${step.part.name}${fileCount} runs, with its output in ${log}`);
+  const counts = await execute(step, isBackground, log);
+  if (counts.failures.length > 0 && !processes.isInterrupted)
+    console.log(`\n${step.part.name} has failed:\n${failureDetails(readFileSync(log, "utf8"))}\n`);
+  return counts;
 }
 
 async function runStep(step: Step, isBackground: boolean): Promise<Result> {
@@ -78,7 +102,7 @@ async function runStep(step: Step, isBackground: boolean): Promise<Result> {
   const isRequired = command !== "test" || !isWholeCommand || Boolean(process.env["CI"]);
   if (obstacle !== undefined) return leftOut(name, obstacle, isRequired);
   const startedMs = performance.now();
-  const counts = await execute(step, isBackground);
+  const counts = await (step.isWholePart || isBackground ? executeQuietly : execute)(step, isBackground);
   // The chaos run ends with 0 after Ctrl-C.
   if (processes.isInterrupted) return leftOut(name, "the run was interrupted", true);
   const result = { ...counts, name, note: `${((performance.now() - startedMs) / 1_000).toFixed(1)} s` };

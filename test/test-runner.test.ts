@@ -1,13 +1,13 @@
 // Tests the script that runs the test suite: which files it selects, what it counts, and how a release run continues.
 
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { PARTS, selectSteps } from "../scripts/test/parts.ts";
 import { Progress } from "../scripts/test/progress.ts";
-import { countTests, leftOut, summarise } from "../scripts/test/results.ts";
+import { countTests, failureDetails, leftOut, summarise } from "../scripts/test/results.ts";
 import { ROOT } from "./tidy/sources.ts";
 
 const FILES = [...new Bun.Glob("test/**/*.test.ts").scanSync(ROOT)].sort();
@@ -52,6 +52,23 @@ test.each([
   ["a crash after the last test", [reportOf("passed", "passed")], "SIGSEGV", "SIGSEGV"],
 ])("the test runner counts %s as one failure", (_, reports, status, words) => {
   expect(countTests(["a.test.ts"], reports, status).failures).toEqual([expect.stringContaining(words)]);
+});
+
+test("the details of a failed part are vitest's list of failures, or else the end of the output", () => {
+  const passed = " ✓ a.test.ts\n".repeat(1_000);
+  expect(failureDetails(`${passed}⎯⎯⎯ \u001b[41mFailed Tests 1\u001b[0m ⎯⎯⎯\n1 is not 2\n`)).toBe(
+    "⎯⎯⎯ Failed Tests 1 ⎯⎯⎯\n1 is not 2",
+  );
+  expect(failureDetails(`${passed}Segmentation fault\n`)).toMatch(/^( ✓ a.test.ts\n){149}Segmentation fault$/);
+});
+
+test("CI runs every part of the unit tests, of the browser and of the stories", () => {
+  const inCi = readFileSync(join(ROOT, "scripts/ci.mjs"), "utf8");
+  const others = PARTS.filter(({ name }) => /unit|api|browser|stories/.test(name))
+    .filter((part) => !selectSteps("test", [], FILES).some((step) => step.part === part))
+    .map(({ name }) => name);
+  expect(others).toContain("slow-unit");
+  expect(others.filter((name) => !inCi.includes(`"${name}"`))).toEqual([]);
 });
 
 test("a part that is left out is named, and fails the run only if it is required", () => {

@@ -22,9 +22,9 @@ jobs:
       fail-fast: false
       matrix:
         command:
-          - npm test -- tools unit
+          - npm test -- tools unit api
           - sudo npm test -- slow-unit seeds
-          - sudo npm test -- root-unit browser
+          - sudo npm test -- root-unit quick-browser browser
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
@@ -38,13 +38,14 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
+      - run: sudo apt-get update && sudo apt-get install --yes llvm # signs the binary for Intel Macs
       - run: npm run package -- --url="$URL"
         env:
           URL: ${{ inputs.url }}
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with: { name: packages, path: dist/packages, compression-level: 1, retention-days: 1 }
 
-  # Runs the very files that a release publishes. They were all compiled on Linux.
+  # Runs the very files that a release publishes. They were all compiled on Linux. On macOS, codesign verifies them.
   smoke:
     needs: package
     strategy:

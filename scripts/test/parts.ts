@@ -26,6 +26,10 @@ function unit(name: string, ...patterns: readonly string[]): VitestPart {
   return { kind: "vitest", name, config: "vitest.config.ts", patterns };
 }
 
+function browser(name: string, pattern: string): VitestPart {
+  return { ...unit(name, pattern), config: "test/config/browser.ts", needs: "root", hasOwnNetwork: true };
+}
+
 function simulation(name: string, pattern: string): VitestPart {
   return { ...unit(name, pattern), config: "test/config/sim.ts", isBackground: true };
 }
@@ -55,10 +59,11 @@ const SWEEP = "bun scripts/sim.ts --workers 2 --progress --seed new";
 export const PARTS: readonly Part[] = [
   ...TOOLS,
   unit("unit", "test/**"),
-  // These serve the API, simulate whole clusters, try thousands of random inputs, or start other programs.
+  unit("api", "test/{api,dashboard,docker-api,released}/**"),
+  // These run whole commands, simulate whole clusters, try thousands of random inputs, or start other programs.
   unit(
     "slow-unit",
-    "test/{api,cli,coordinator,dashboard,docker-api,released,remedies,ssh,store}/**",
+    "test/{cli,coordinator,remedies,ssh,store}/**",
     "test/core/plan/random-worlds.*",
     "test/sim/*",
     "test/sim/pair/*",
@@ -78,17 +83,13 @@ export const PARTS: readonly Part[] = [
     ),
     needs: "root",
   },
-  { ...unit("browser", "test/browser/*"), config: "test/config/browser.ts", needs: "root", hasOwnNetwork: true },
+  browser("browser", "test/browser/*"),
+  browser("quick-browser", "test/browser/use.*"),
   simulation("seeds", "test/sim/seeds/*"),
   simulation("more-seeds", "test/sim/seeds/more-seeds.*"),
   lab("lab", "lab", "test/lab/**"),
-  lab(
-    "stories",
-    "lab",
-    "test/lab/access/secrets.*",
-    "test/lab/functions/functions.*",
-    "test/lab/services/{compose,services}.*",
-  ),
+  lab("quick-stories", "lab", "test/lab/services/{compose,services}.*"),
+  lab("stories", "lab", "test/lab/access/secrets.*", "test/lab/functions/functions.*"),
   // These lose hosts, take minutes or measure time.
   lab(
     "long",
@@ -134,6 +135,7 @@ export const PARTS: readonly Part[] = [
     "test/lab/volumes/host-ties.*",
   ),
   lab("tutorial", "tutorial", "test/lab/tutorial/*"),
+  lab("examples", "tutorial", "test/lab/tutorial/examples.*"),
   lab("rented", "tutorial", "test/lab/tutorial/rented.*"),
   lab("bad-days", "tutorial", "test/lab/tutorial/bad-days*"),
   unit("workflows", "test/packages/actionlint.*"),
@@ -157,7 +159,7 @@ export const PARTS: readonly Part[] = [
 
 const COMMANDS: ReadonlyMap<string, readonly string[]> = new Map([
   ["check", [...QUICK_TOOLS.map(({ name }) => name), "unit"]],
-  ["test", ["unit", "slow-unit", "root-unit", "browser", "stories"]],
+  ["test", ["unit", "api", "quick-browser", "quick-stories"]],
   ["release", PARTS.map(({ name }) => name)],
   ["long", ["seeds", "long", "takeover-upgrade", "plain-updates", "database-backups"]],
   ["extended", ["more-seeds", "extended"]],
@@ -165,7 +167,7 @@ const COMMANDS: ReadonlyMap<string, readonly string[]> = new Map([
 ]);
 
 /** A part, with those of its test files that are to run. */
-export type Step = { readonly part: Part; readonly files: readonly string[] };
+export type Step = { readonly part: Part; readonly files: readonly string[]; readonly isWholePart: boolean };
 
 function partOf(file: string): Part | undefined {
   return PARTS.findLast(
@@ -197,8 +199,8 @@ export function selectSteps(command: string, given: readonly string[], testFiles
   const filesByPart = Map.groupBy(testFiles, partOf);
   return PARTS.flatMap((part) => {
     const all = filesByPart.get(part) ?? [];
-    if ((words.length === 0 ? usual : words).includes(part.name)) return { part, files: all };
+    if ((words.length === 0 ? usual : words).includes(part.name)) return { part, files: all, isWholePart: true };
     const files = all.filter((file) => chosenFiles.includes(file));
-    return files.length === 0 ? [] : { part, files };
+    return files.length === 0 ? [] : { part, files, isWholePart: false };
   });
 }

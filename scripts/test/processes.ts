@@ -1,7 +1,7 @@
 // Runs the programs of a test run, in the foreground or the background, and passes interruptions on to them.
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { closeSync, openSync, readFileSync, writeFileSync } from "node:fs";
+import { closeSync, openSync, writeFileSync } from "node:fs";
 
 const WITH_IDLE_PRIORITY = ["chrt", "--idle", "0"];
 
@@ -9,23 +9,21 @@ export class Processes {
   isInterrupted = false;
   /** Whether background programs get only the CPU time that others leave. Virtual hosts must not wait for them. */
   #isBackgroundIdle: boolean;
-  readonly #backgroundLog: string;
   readonly #running = new Map<ChildProcess, { readonly isBackground: boolean }>();
 
-  constructor(backgroundLog: string, isBackgroundIdle: boolean) {
-    this.#backgroundLog = backgroundLog;
+  constructor(isBackgroundIdle: boolean) {
     this.#isBackgroundIdle = isBackgroundIdle;
     for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => this.#interrupt(signal));
   }
 
   /**
-   * Returns the exit code, or why there is none. In the background a program has a session of its own, and its output
-   * comes in one piece at the end.
+   * Returns the exit code, or why there is none. In the background a program has a session of its own. Its output goes
+   * to the file `log`, or else to this program's.
    */
-  async run(argv: readonly string[], isBackground: boolean): Promise<number | string> {
+  async run(argv: readonly string[], isBackground: boolean, log?: string): Promise<number | string> {
     const isIdle = isBackground && this.#isBackgroundIdle;
     const [program = "", ...rest] = [...(isIdle ? WITH_IDLE_PRIORITY : []), ...argv];
-    const output = isBackground ? openSync(this.#backgroundLog, "w") : "inherit";
+    const output = log === undefined ? "inherit" : openSync(log, "w");
     const child = spawn(program, rest, { stdio: ["ignore", output, output], detached: isBackground });
     this.#running.set(child, { isBackground });
     if (isIdle) setSessionNice(child, 19);
@@ -34,10 +32,7 @@ export class Processes {
       child.on("close", (code, signal) => resolve(code ?? String(signal)));
     });
     this.#running.delete(child);
-    if (output !== "inherit") {
-      closeSync(output);
-      process.stdout.write(readFileSync(this.#backgroundLog));
-    }
+    if (output !== "inherit") closeSync(output);
     return status;
   }
 

@@ -5,6 +5,11 @@ import { stripVTControlCharacters } from "node:util";
 /** How much of a failure's message the summary repeats. */
 const MAX_REASON_LENGTH = 600;
 
+/** How much of a failed part's output is shown. Its log has the rest. */
+const MAX_DETAIL_LINES = 150;
+/** vitest lists its failures after all other output, under such headings. */
+const FAILURES_HEADING = /⎯ (Failed (Tests|Suites)|Unhandled Errors?|Startup Error)/;
+
 export type Counts = { readonly passed: number; readonly skipped: number; readonly failures: readonly string[] };
 export type Result = Counts & { readonly name: string; readonly note: string };
 
@@ -42,6 +47,13 @@ function failuresOf(report: FileReport | undefined): readonly string[] {
 
 function shorten(text: string): string {
   return stripVTControlCharacters(text).replaceAll(/\s+/g, " ").slice(0, MAX_REASON_LENGTH);
+}
+
+/** Returns the part of a failed program's output that explains the failure: vitest's list of failures, or else the end. */
+export function failureDetails(output: string): string {
+  const lines = stripVTControlCharacters(output).trimEnd().split("\n");
+  const heading = lines.findIndex((line) => FAILURES_HEADING.test(line));
+  return (heading < 0 ? lines.slice(-MAX_DETAIL_LINES) : lines.slice(heading, heading + MAX_DETAIL_LINES)).join("\n");
 }
 
 /** The result of a part that cannot run on this machine. */
