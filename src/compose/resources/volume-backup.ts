@@ -31,7 +31,7 @@ export const BACKUP_KEYS: KeyTable = {
     "how many backups are kept, besides one for each day of the last week; default: all",
   ),
   ...rowsForChildKeys(`${BACKUP_KEY_PATH}.keep`, keyRow("davit"), "last daily weekly monthly"),
-  [`${BACKUP_KEY_PATH}.pause`]: keyRow("davit", "false: services never pause, so a backup may not show one moment"),
+  [`${BACKUP_KEY_PATH}.pause`]: keyRow("davit", "false: services never pause, so a backup may not be crash-consistent"),
   [`${BACKUP_KEY_PATH}.before`]: keyRow(
     "davit",
     "command that runs in the container before the backup; a string is run by a shell",

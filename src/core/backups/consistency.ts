@@ -25,10 +25,10 @@ export function consistencyWarning(
   backup: VolumeBackupView | undefined,
 ): string | undefined {
   if (consistency === "live")
-    return `the backup ${id} does not show one moment: its files were read while programs could write, so a database in it may be damaged`;
+    return `the backup ${id} is not crash-consistent: its files were read while programs could write, so a database in it may be damaged`;
   const usesBefore = backup?.intendedConsistency === "before" || snapshots.some((one) => one.consistency === "before");
   if (consistency !== undefined || isBeforeSkipped === true || usesBefore) return undefined;
-  return `the backup ${id} is not known to show one moment. That matters for the files of a running database, but not for a dump`;
+  return `the backup ${id} is not known to be crash-consistent. That matters for the files of a running database, but not for a dump`;
 }
 
 /** `snapshots` are sorted oldest first. */

@@ -74,12 +74,12 @@ export function settleMoment(
 ): MomentSummary {
   if (plan.kind === "old_agent")
     return {
-      notes: ["it may not show one moment, because the node's agent is too old: run davit upgrade"],
+      notes: ["it may not be crash-consistent, because the node's agent is too old: run davit upgrade"],
       warnings: [],
     };
   if (plan.kind === "live")
     return plan.liveReason === undefined
-      ? { notes: ["with pause: false, it may not show one moment"], warnings: [] }
+      ? { notes: ["with pause: false, it may not be crash-consistent"], warnings: [] }
       : { futilePauses: earlier, notes: [], warnings: [liveWarning(plan.liveReason)] };
   if (result === undefined) return { notes: [], warnings: [] };
   const { liveReason: reason, pausesMs, volumes, apartFrom = [] } = result;
@@ -88,7 +88,7 @@ export function settleMoment(
     const shared = volumes.length > 1 ? ` of ${volumes.toSorted().join(" and ")}` : "";
     return {
       pauseMs,
-      notes: [`it shows one moment${shared}, ${describePauses(pausesMs)}`],
+      notes: [`it is crash-consistent${shared}, ${describePauses(pausesMs)}`],
       warnings: apartWarnings(apartFrom),
     };
   }
@@ -110,7 +110,7 @@ function apartWarnings(volumes: readonly string[]): readonly string[] {
 }
 
 function liveWarning(reason: string): string {
-  return `the backup does not show one moment, so a database in it may be damaged: ${reason}. For a large, busy database, back up a dump with 'before'; for plain files, 'pause: false' ends this warning (davit help volume-backups)`;
+  return `the backup is not crash-consistent, so a database in it may be damaged: ${reason}. For a large, busy database, back up a dump with 'before'; for plain files, 'pause: false' ends this warning (davit help volume-backups)`;
 }
 
 type Linkable = { readonly node: string; readonly services: readonly { readonly id: string }[] };

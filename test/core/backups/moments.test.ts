@@ -67,7 +67,7 @@ test("after two futile pauses a schedule pauses only once a week, but a backup b
   const byHand = plan(shop, {}, { requestedAtMs: 17 * DAY_MS });
   expect(settleMoment(byHand, { pausesMs: [250], volumes: ["data"] }, futilePauses, 0)).toEqual({
     pauseMs: 250,
-    notes: ["it shows one moment, with a pause of 0.3 s"],
+    notes: ["it is crash-consistent, with a pause of 0.3 s"],
     warnings: [],
   });
 });

@@ -26,7 +26,7 @@ export async function backUpUnderWrites(
     const backup = coordinator.must(["volume", "backup", name, "--to", "n1:/srv/backups"], { timeoutMs: 600_000 });
     const [output] = await Promise.all([backup.finally(() => ended.abort()), repeat(store, ended.signal)]);
     project.log(`backup of ${name}\n${output}`);
-    expect(output).toContain(writer === undefined ? "it shows one moment" : "it shows one moment, with a pause");
+    expect(output).toContain(writer === undefined ? "it is crash-consistent" : "it is crash-consistent, with a pause");
   }
   expect(await project.containers(), "the containers after the backups").toEqual(before);
   expect(await project.platform.unsettled(project.name)).toEqual([]);

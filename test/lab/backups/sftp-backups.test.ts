@@ -29,7 +29,7 @@ test.each([
     await coordinator.must(["deploy", "-f", "-"], { stdin });
     await lab.on("n1", `echo kept >${folder}/note`);
 
-    expect(await coordinator.must(["volume", "backup", `${name}_data`])).toContain("it shows one moment");
+    expect(await coordinator.must(["volume", "backup", `${name}_data`])).toContain("it is crash-consistent");
     expect(await lab.on("n1", `ls /home/ann/backups/${name}_data`)).toContain("snapshots");
     expect(await lab.on("n1", `ls ${folder}`)).toBe("");
 

@@ -15,7 +15,7 @@ import { LabStack, type ServiceText } from "../harness/stack.ts";
 const lab = testLab();
 const VOLUMES = "/var/lib/docker/volumes";
 const BACKUP = { repository: "n2:/srv/backups", password: "password" };
-const ONE_PAUSE = /it shows one moment, with a pause of [\d.]+ s/;
+const ONE_PAUSE = /it is crash-consistent, with a pause of [\d.]+ s/;
 let cluster: Cluster;
 let image = "";
 let stack: LabStack;
@@ -144,7 +144,7 @@ test("a resting volume is not paused, unless a file changes during its backup; `
     { backup },
   );
   await lab.on("n1", `head -c 50M /dev/zero > ${dataPath()}/table`);
-  expect(await backUp()).toContain("it shows one moment, without a pause");
+  expect(await backUp()).toContain("it is crash-consistent, without a pause");
   expect(await pauseCount()).toBe(0);
   await runBefore("restic", " backup ", `echo row | nsenter -t 1 -m tee -a ${dataPath()}/table >/dev/null`);
   expect(await backUp()).toMatch(ONE_PAUSE);
@@ -156,12 +156,12 @@ test("files that take too long to copy get a live backup without a pause, and `k
   await deploy("slow", counter(), { backup: { ...BACKUP, keep: { last: 1 } } });
   for (let count = 0; count < 2; count++) await backUp();
   await runBefore("cp", "--parents", "sleep 11");
-  for (let count = 0; count < 2; count++) expect(await backUp()).toMatch(/does not show one moment.* more than 10 s/);
+  for (let count = 0; count < 2; count++) expect(await backUp()).toMatch(/is not crash-consistent.* more than 10 s/);
   expect(await pauseCount()).toBe(2);
   expect(await kinds()).toEqual(["moment", "moment", "live"]);
   expect(await status()).toContain("'before'");
   const restore = await cluster.coordinator.cli(["volume", "restore", "slow_data"]);
-  expect(restore.stderr).toContain("does not show one moment");
+  expect(restore.stderr).toContain("is not crash-consistent");
   await lab.on("n1", "rm /usr/local/bin/cp");
   expect(await backUp()).toMatch(ONE_PAUSE);
   expect(await status()).not.toContain("'before'");
@@ -186,9 +186,9 @@ test("a pause that runs out just before its copying ends is not repeated", async
 
 test("with `pause: false`, a backup and an export say that they are live, and that is no problem", async () => {
   await deploy("live", counter(), { backup: { ...BACKUP, pause: false } });
-  expect(await backUp()).toContain("may not show one moment");
+  expect(await backUp()).toContain("may not be crash-consistent");
   expect((await cluster.coordinator.cli(["volume", "export", "live_data"])).stderr).toContain(
-    "may not show one moment",
+    "may not be crash-consistent",
   );
   expect([await kinds(), await pauseCount()]).toEqual([["live"], 0]);
   expect(await status()).not.toContain("live_data");
@@ -310,7 +310,7 @@ test("without space for the copies, the backup is a live one and nothing is paus
   await joinNodes(lab, cluster.coordinator, ["n3"]);
   await deploy("full", counter({ environment: { FILE_BYTES: "220000000" } }, "n3"));
   await lab.on("n3", `until test $(stat -c %s ${dataPath()}/z) = 220000000; do sleep 0.1; done`);
-  expect(await backUp()).toMatch(/does not show one moment.*not enough disk space/);
+  expect(await backUp()).toMatch(/is not crash-consistent.*not enough disk space/);
   expect([await kinds(), await pauseCount("n3")]).toEqual([["live"], 0]);
   expect(await status()).toContain("'before'");
 });

@@ -35,7 +35,7 @@ test("0.4.0 restores a backup of one moment, and its own backups do not count as
   await deploy(BINARY);
   expect(await volume(BINARY, "backup", "--verify")).toContain("2 files");
   await inVolume("echo new > note");
-  expect(await volume(BINARY, "backup")).toMatch(/it shows one moment, with a pause of [\d.]+ s\n$/);
+  expect(await volume(BINARY, "backup")).toMatch(/it is crash-consistent, with a pause of [\d.]+ s\n$/);
   const snapshots = JSON.parse(await volume(BINARY, "snapshots", "--json")) as SnapshotView[];
   expect(snapshots.map(({ consistency }) => consistency)).toEqual([undefined, "moment"]);
   expect(await containers(["n2"])).toEqual(before);

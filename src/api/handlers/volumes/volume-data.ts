@@ -174,7 +174,7 @@ async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): As
   try {
     const liveReason = yield* backend.readVolume(nodeId, volume);
     if (liveReason !== undefined)
-      await record("volume.exported_live", `the archive of ${volume.name} may not show one moment: ${liveReason}`);
+      await record("volume.exported_live", `the archive of ${volume.name} may not be crash-consistent: ${liveReason}`);
   } catch (error) {
     // A confined token is refused before anything is read.
     if (error instanceof DavitError && error.code === "forbidden") throw error;

@@ -126,7 +126,7 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
   docs: {
     brief: "back up a volume now, and wait until it is done",
     fullDescription:
-      "If files change meanwhile, the volume's services pause briefly, so that the backup shows one moment. The first backup copies everything, later ones only what has changed. Example: davit volume backup shop_data --to n2:/srv/backups. A Compose file can set the repository, a schedule, and commands to run before and after: see davit help volume-backups.",
+      "If files change meanwhile, the volume's services pause briefly, so that the backup is crash-consistent. The first backup copies everything, later ones only what has changed. Example: davit volume backup shop_data --to n2:/srv/backups. A Compose file can set the repository, a schedule, and commands to run before and after: see davit help volume-backups.",
   },
   parameters: {
     positional: VOLUME_REF,

@@ -31,7 +31,7 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
   docs: {
     brief: "write the data of a volume to standard output, as a tar archive",
     fullDescription:
-      "Example: davit volume export shop_data > data.tar. The archive shows one moment, or the command warns. For that, the services that write to the volume pause briefly.",
+      "Example: davit volume export shop_data > data.tar. The archive is crash-consistent, or the command warns. For that, the services that write to the volume pause briefly.",
   },
   parameters: {
     positional: VOLUME_REF,

@@ -104,7 +104,7 @@ function nameBackupOfOneMoment(context: CliContext, snapshots: readonly Snapshot
   if (better === undefined) return;
   printInfo(
     context,
-    `  the newest backup of one moment is ${formatAge(better.at, context.nowMs())} old: restore it with --snapshot ${better.id}`,
+    `  the newest crash-consistent backup is ${formatAge(better.at, context.nowMs())} old: restore it with --snapshot ${better.id}`,
   );
 }
 

@@ -87,7 +87,7 @@ function describeTransfer({ name, services = [], transfer }: VolumeView, inactiv
   const route = transfer?.from === undefined ? `on ${transfer?.to}` : `from ${transfer.from} to ${transfer.to}`;
   const status =
     transfer?.isHeld === true
-      ? `${name}: ${serviceList === "" ? "waiting" : `${serviceList} stopped`} until the data is in place ${route}`
+      ? `${name}: ${serviceList === "" ? "waiting" : `${serviceList} stopped`} until the data is in place on ${transfer.to}`
       : `${name}: ${transfer?.from === undefined ? "the new data is ready" : "copying"} ${route}${serviceList === "" ? "" : ` while ${serviceList} runs`}`;
   const delay = waitsFor.length === 0 ? "" : `; waiting for the end of ${waitsFor.join(", ")}`;
   return `${status}${delay}${transfer?.message === undefined ? "" : `; the last try failed: ${transfer.message}`}`;

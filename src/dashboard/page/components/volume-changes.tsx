@@ -159,7 +159,7 @@ export function restoreAction(
         {isIncomplete && <p class="notice bad">This backup failed, and lacks the files that could not be read.</p>}
         {warning && (
           <p class="notice warn">
-            Note that {warning}. {better && `The newest backup of one moment is ${better.id}.`}
+            Note that {warning}. {better && `The newest crash-consistent backup is ${better.id}.`}
           </p>
         )}
         <p>davit downloads the backup first. {describeRestart(volume)}</p>

@@ -128,7 +128,7 @@ test("a deployment says that the moments differ if the volumes of a service are 
   expect((await deployed({ data: backedUp() })).said).not.toContain("different moments");
 });
 
-describe("whether a backup shows one moment", () => {
+describe("whether a backup is crash-consistent", () => {
   const MOMENT: Snapshot = { id: "aaaa", atMs: 1, consistency: "moment", momentMs: 0, volumeId: "internal" };
 
   test("is listed, without internal fields", async () => {
@@ -143,9 +143,9 @@ describe("whether a backup shows one moment", () => {
   });
 
   test.each([
-    [{ pause: false }, { consistency: "live" }, "bbbb does not show one moment"],
+    [{ pause: false }, { consistency: "live" }, "bbbb is not crash-consistent"],
     [{}, { consistency: "live", warnings: ["bbbb was read live"] }, "bbbb"],
-    [{}, {}, "bbbb is not known to show one moment"],
+    [{}, {}, "bbbb is not known to be crash-consistent"],
     [{ before: "dump" }, {}, undefined],
     [{}, { consistency: "moment" }, undefined],
   ] as const)("is said once before a restore, with the settings %j and the backup %j", async (keys, last, warning) => {

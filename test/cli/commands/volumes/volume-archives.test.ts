@@ -99,7 +99,7 @@ test("an import rejects two archives that were compressed separately and then jo
   expect(cli.stderr).toContain("the input has several tar archives");
 });
 
-test("only the export that does not show one moment warns, even if the user's clock is ahead", async () => {
+test("only the export that is not crash-consistent warns, even if the user's clock is ahead", async () => {
   const { backend, client } = await serveShop();
   const warnings = async (): Promise<string> => {
     const cli = new Harness({ client, nowMs: backend.model.nowMs + 60_000 });
@@ -107,7 +107,7 @@ test("only the export that does not show one moment warns, even if the user's cl
     return cli.stderr;
   };
   backend.liveReason = "a file changed";
-  expect(await warnings()).toContain("the archive of shop_data may not show one moment: a file changed");
+  expect(await warnings()).toContain("the archive of shop_data may not be crash-consistent: a file changed");
   backend.liveReason = undefined;
   expect(await warnings()).toBe("");
 });
