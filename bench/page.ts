@@ -26,8 +26,9 @@ export const SECTIONS: readonly Section[] = [
   {
     title: "From a developer's machine",
     benchmarks: ["round-trips", "rebuild"],
-    method: `The cluster is from \`davit init\`, with a standby and a sudo user. Round trips are the growth of a command's best time
-with the link's delay; the target applies to the nearest whole number.
+    method: `The cluster is from \`davit init\`, with a standby and a sudo user. To count round trips, we add network delay, and
+divide the command's extra time by that delay. Each command counts with its best time, and the goal with the nearest
+whole number.
 Three services share one image of 500 MB, which Docker 28 builds. The classic store
 compresses all layers once, at the first edit. Only [an engine elsewhere](images.md#images-without-a-registry) needs
 \`docker save\`.`,
@@ -139,7 +140,9 @@ function renderSection({ title, benchmarks, method }: Section, results: Results)
   const missing = benchmarks.filter((name) => !results.has(name)).map((name) => `\`${name}\``);
   return [
     `## ${title}`,
-    ...(rows.length === 0 ? [] : [commands.join("\n"), method, renderTable(["", "davit", "beside", "target"], rows)]),
+    ...(rows.length === 0
+      ? []
+      : [commands.join("\n"), method, renderTable(["", "davit", "compared with", "our goal"], rows)]),
     ...(missing.length === 0 ? [] : [`Not measured: ${missing.join(", ")}.`]),
   ].join("\n\n");
 }

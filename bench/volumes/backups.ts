@@ -1,4 +1,4 @@
-// Measures what a backup of one moment costs: the pause of a busy database, the extra disk space beside many resting
+// Measures what a crash-consistent backup costs: the pause of a busy database, the extra disk space beside many unchanged
 // files, and the speed of a first backup beside restic by hand.
 
 import { statfs } from "node:fs/promises";
@@ -65,7 +65,7 @@ async function measureRestingFiles(db: BenchDatabase, runs: number): Promise<rea
   await db.exec([], [...SQLITE.client, SQLITE.create]);
   await db.repeat("UPDATE accounts SET balance = balance + 1 WHERE id % 500 = 0;", 0.02);
   await lab.on("n1", `sync -f ${db.path}`);
-  const what = "5 GB in 50,000 resting files, and a busy SQLite file of 20 MB: pause";
+  const what = "5 GB in 50,000 unchanged files, and a busy SQLite file of 20 MB: pause";
   const [pause, extraMb] = await withPeakDiskMb(lab.pathOf("n1", db.path), () =>
     measurePauses(db, runs, what, MAX_FILES_PAUSE_MS),
   );
@@ -100,7 +100,7 @@ async function measureFirstBackups(db: BenchDatabase, runs: number): Promise<Row
   }
   const ratio = median(byDavit) / median(byHand);
   return {
-    what: "first backup of 1 GB in 10,000 resting files",
+    what: "first backup of 1 GB in 10,000 unchanged files",
     davit: `${median(byDavit).toFixed(0)} MB/s (× ${ratio.toFixed(2)})`,
     floor: `restic by hand ${median(byHand).toFixed(0)} MB/s`,
     target: `≥ ${MIN_SPEED_RATIO} × restic`,

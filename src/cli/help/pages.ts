@@ -5,6 +5,7 @@ import api from "../../../docs/api.md" with { type: "text" };
 import autoscaling from "../../../docs/autoscaling.md" with { type: "text" };
 import backup from "../../../docs/backup.md" with { type: "text" };
 import badDays from "../../../docs/bad-days.md" with { type: "text" };
+import canary from "../../../docs/canary.md" with { type: "text" };
 import ci from "../../../docs/ci.md" with { type: "text" };
 import cli from "../../../docs/cli.md" with { type: "text" };
 import commands from "../../../docs/commands.md" with { type: "text" };
@@ -34,6 +35,7 @@ import postgres from "../../../docs/postgres.md" with { type: "text" };
 import programs from "../../../docs/programs.md" with { type: "text" };
 import topics from "../../../docs/README.md" with { type: "text" };
 import recoveryStates from "../../../docs/recovery-states.md" with { type: "text" };
+import rolloutDetails from "../../../docs/rollout-details.md" with { type: "text" };
 import rollouts from "../../../docs/rollouts.md" with { type: "text" };
 import scheduling from "../../../docs/scheduling.md" with { type: "text" };
 import secrets from "../../../docs/secrets.md" with { type: "text" };
@@ -54,6 +56,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     autoscaling,
     backup,
     "bad-days": badDays,
+    canary,
     ci,
     cli,
     commands,
@@ -82,6 +85,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     postgres,
     programs,
     "recovery-states": recoveryStates,
+    "rollout-details": rolloutDetails,
     rollouts,
     scheduling,
     secrets,

@@ -100,10 +100,10 @@ export async function request(lab: Lab, path: string, init: RequestInit): Promis
   throw new Error(`the lab's registry refused ${path}: ${answer.status} ${await answer.text()}`);
 }
 
-async function pushBlob(lab: Lab, type: string, body: Buffer<ArrayBuffer>): Promise<Descriptor> {
+async function pushBlob(lab: Lab, repository: string, type: string, body: Buffer<ArrayBuffer>): Promise<Descriptor> {
   const digest = `sha256:${Bun.SHA256.hash(body, "hex")}`;
-  if (!(await request(lab, `blobs/${digest}`, { method: "HEAD" })).ok) {
-    const { headers } = await request(lab, "blobs/uploads/", { method: "POST" });
+  if (!(await request(lab, `/v2/${repository}/blobs/${digest}`, { method: "HEAD" })).ok) {
+    const { headers } = await request(lab, `/v2/${repository}/blobs/uploads/`, { method: "POST" });
     await request(lab, `${headers.get("location")}&digest=${digest}`, { method: "PUT", body });
   }
   return { mediaType: `${MEDIA}.${type}`, size: body.length, digest };
@@ -131,18 +131,25 @@ function configOf(image: Image, version: number, layers: readonly Descriptor[]):
 export async function pushImages(lab: Lab, composeText: string): Promise<void> {
   const images = Object.entries(IMAGES).filter(([kind]) => composeText.includes(`/apps:${kind}-`));
   await buildLayers(images.flatMap(([, image]) => layersOf(image)));
-  for (const [kind, image] of images) {
-    const layers = await Promise.all(
-      layersOf(image).map((name) => pushBlob(lab, "image.rootfs.diff.tar", readFileSync(layerPath(name)))),
-    );
-    for (const version of [1, 2]) {
-      const config = await pushBlob(lab, "container.image.v1+json", Buffer.from(configOf(image, version, layers)));
-      const body = JSON.stringify({ schemaVersion: 2, mediaType: MANIFEST, config, layers });
-      await request(lab, `manifests/${kind}-${version}`, {
-        method: "PUT",
-        headers: { "content-type": MANIFEST },
-        body,
-      });
-    }
+  for (const [kind] of images) await pushVersions(lab, kind, "apps", [`${kind}-1`, `${kind}-2`]);
+}
+
+/** Pushes one version of a kind of image for each tag, such as a stand-in for an image of Docker Hub. */
+export async function pushVersions(lab: Lab, kind: string, repository: string, tags: readonly string[]): Promise<void> {
+  const image = IMAGES[kind];
+  if (image === undefined) throw new Error(`there is no image of the kind ${kind}`);
+  await buildLayers(layersOf(image));
+  const push = (type: string, body: Buffer<ArrayBuffer>): Promise<Descriptor> => pushBlob(lab, repository, type, body);
+  const layers = await Promise.all(
+    layersOf(image).map((name) => push("image.rootfs.diff.tar", readFileSync(layerPath(name)))),
+  );
+  for (const [index, tag] of tags.entries()) {
+    const config = await push("container.image.v1+json", Buffer.from(configOf(image, index + 1, layers)));
+    const body = JSON.stringify({ schemaVersion: 2, mediaType: MANIFEST, config, layers });
+    await request(lab, `/v2/${repository}/manifests/${tag}`, {
+      method: "PUT",
+      headers: { "content-type": MANIFEST },
+      body,
+    });
   }
 }

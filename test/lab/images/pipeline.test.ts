@@ -12,6 +12,7 @@ import { allowOnlySudoUser, type Laptop, openLaptop } from "../harness/laptop.ts
 import { type CommandResult, runCommand } from "../harness/run-command.ts";
 
 type Step = { readonly run?: string; readonly env?: Readonly<Record<string, string>> };
+import { matchesScreen, readExamples } from "../tutorial/examples.ts";
 
 const readPage = (name: string): string => readFileSync(join(import.meta.dirname, "../../../docs", name), "utf8");
 const MANUAL = readPage("ci.md");
@@ -151,7 +152,8 @@ test("three commands and the workflow deploy a project, with few enough logins f
   expect(SET_UP.trim().split("\n")).toHaveLength(3);
   expect((await succeed(asOwner(SET_UP))).stderr).not.toContain("warning");
   expect([await tokenKeysOn("n1"), await tokenKeysOn("n2")]).toEqual(["1", "1"]);
-  await succeed(runJob("one"));
+  const { stderr } = await succeed(runJob("one"));
+  expect(matchesScreen(readExamples(MANUAL)[0]?.output ?? [], stderr), stderr).toBe(true);
   await expectSite("shop", "one");
   expect(await laptop.must(["exec", "shop_web", "sh", "-c", 'cat /built; printf %s "$PASSWORD"'])).toBe(
     `one\n${PASSWORD}`,

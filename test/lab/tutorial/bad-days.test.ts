@@ -13,6 +13,7 @@ import { type HostKind, testLab } from "../harness/lab.ts";
 import { allowOnlySudoUser, type Laptop, openLaptop } from "../harness/laptop.ts";
 import { SECTIONS_BY_EVENT } from "./bad-days-sections.ts";
 import { runBlock } from "./reader-shell.ts";
+import { startSftpServer } from "./sftp-server.ts";
 import { readSteps } from "./steps.ts";
 
 const ROOT = join(import.meta.dirname, "../../..");
@@ -41,7 +42,7 @@ beforeAll(async () => {
   laptop = await newLaptop();
   mkdirSync(folder());
   writeFileSync(join(folder(), "db_password.txt"), "for-the-database");
-  writeFileSync(join(laptop.home, "backup_key"), `${await startBackupServer()}\n`);
+  writeFileSync(join(laptop.home, "backup_key"), `${await startSftpServer(lab)}\n`);
 
   await davit("init", ...FIRST_HOSTS.map(loginOf), "--yes", "--accept-host-key");
   recoveryKey = await davit("recovery-key");
@@ -60,16 +61,6 @@ afterAll(async () => {
 async function rentHost(host: string, kind: HostKind): Promise<void> {
   await lab.add(host, kind);
   await allowOnlySudoUser(lab, host);
-}
-
-/** Returns the private key for its account. */
-async function startBackupServer(): Promise<string> {
-  await lab.add("nas", "bare");
-  return await lab.on(
-    "nas",
-    `set -e; useradd -m -p '*' ann; mkdir ~ann/.ssh
-    ssh-keygen -q -t ed25519 -N '' -f key; cp key.pub ~ann/.ssh/authorized_keys; cat key`,
-  );
 }
 
 async function newLaptop(): Promise<Laptop> {

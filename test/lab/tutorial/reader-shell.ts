@@ -2,6 +2,7 @@
 // davit. Each block finds the folder, variables and functions that the one before has left.
 
 import { join } from "node:path";
+import { renderScreen } from "#test/cli/screen.ts";
 
 const RUN_BLOCK = join(import.meta.dirname, "run-block.sh");
 const QUESTION = /(?:\[y\/N\]|\(yes\/no[^)]*\)\?) $/;
@@ -16,13 +17,17 @@ export type ReaderShell = {
   readonly env: Readonly<Record<string, string>>;
   /** What the reader types at other prompts, by the end of the prompt. */
   readonly answers?: Readonly<Record<string, string>>;
+  readonly columns?: number;
 };
 
-/** Returns what the terminal has shown, without escape sequences. The block ends at the first command that fails. */
+/**
+ * Returns all that the terminal has shown, without escape sequences, and as `screen` what is left of it in the end. The
+ * block ends at the first command that fails.
+ */
 export async function runBlock(
-  { home, cwd, env, answers = {} }: ReaderShell,
+  { home, cwd, env, answers = {}, columns = 200 }: ReaderShell,
   commands: string,
-): Promise<{ readonly exitCode: number; readonly output: string }> {
+): Promise<{ readonly exitCode: number; readonly output: string; readonly screen: string }> {
   const decoder = new TextDecoder();
   const closed = Promise.withResolvers<void>();
   let output = "";
@@ -32,7 +37,7 @@ export async function runBlock(
     env: { ...env, HOME: home, TERM: "xterm" },
     timeout: TIMEOUT_MS,
     terminal: {
-      cols: 200,
+      cols: columns,
       rows: 50,
       data(terminal, bytes) {
         output += decoder.decode(bytes, { stream: true });
@@ -50,5 +55,6 @@ export async function runBlock(
   const exitCode = await shell.exited;
   await closed.promise;
   shell.terminal?.close();
-  return { exitCode, output: Bun.stripANSI(output).replaceAll("\r", "") };
+  const plain = (text: string): string => Bun.stripANSI(text).replaceAll("\r", "");
+  return { exitCode, output: plain(output), screen: plain(renderScreen(output.replaceAll("\r\n", "\n"))) };
 }
