@@ -66,7 +66,7 @@ test.each([
   for (const { command, output } of examples) {
     const { exitCode, screen } = await runBlock({ home, cwd, env, columns: 110 }, command);
     console.log(`$ ${command}\n${screen}`);
-    expect.soft(exitCode === 0, `${command}\n${screen}`).toBe(!output.some((line) => line.startsWith("davit: ")));
+    expect.soft(exitCode === 0, `${command}\n${screen}`).toBe(!output.some((line) => line.includes("✗")));
     expect.soft(matchesScreen(output, screen), `${command} has printed:\n${screen}`).toBe(true);
   }
 });
