@@ -108,6 +108,7 @@ export function failureOf(service: ProgressView): Failure | undefined {
   return task && { reason: task.reason, text: describeTask(task, task.reason) };
 }
 
-function describeTask({ name, node, isOutdated }: TaskView, text: string): string {
-  return `${name}${isOutdated === true ? " (old)" : ""}${node === undefined ? "" : ` on ${node}`}: ${text}`;
+/** An outdated task is not always the older one: in a rollback, it is the one that has just failed. */
+function describeTask({ name, node, isOutdated, specVersion }: TaskView, text: string): string {
+  return `${name}${isOutdated === true ? ` (version ${specVersion})` : ""}${node === undefined ? "" : ` on ${node}`}: ${text}`;
 }

@@ -45,7 +45,7 @@ export function findFailure(
   const [first, ...others] = failedServices;
   if (first === undefined) return undefined;
   const isUnschedulable = failedServices.some((service) => service.state === "unplaceable");
-  const moreSuffix = others.length > 0 ? `, and ${others.length} more` : "";
+  const moreSuffix = others.length > 0 ? ` (also not done: ${describeOthers(others)})` : "";
   const { service: name } = first;
   if (!isUnschedulable && others.length === 0 && first.result === "cancelled")
     return new DavitError("rollout_failed", `${name}: ${first.message}`, {
@@ -65,6 +65,10 @@ export function findFailure(
         : failureHint(first, rollbackHint(first, others, rollbackCommand)) + dataHint(first),
     },
   );
+}
+
+function describeOthers(others: readonly ProgressView[]): string {
+  return others.length === 1 ? (others[0]?.service ?? "") : `${others.length} other services`;
 }
 
 /** Throws `rollout_failed` if no node serves the routes of a service. */

@@ -1,6 +1,7 @@
 // Tests what a deployment prints and when it ends if a container keeps crashing, and the wording of progress lines.
 
 import { expect, test } from "vitest";
+import { findFailure } from "#cli/operations/wait/wait-errors.ts";
 import { waitUnlessDetached } from "#cli/operations/wait/wait.ts";
 import type { CallRoute } from "#client/types.ts";
 import type { ProgressView } from "#contract/cluster/system.ts";
@@ -49,8 +50,8 @@ async function waitThrough(steps: readonly (readonly ProgressView[])[], flags: {
 }
 
 test("the CLI does not print the last output of a crashing task of another version", async () => {
-  const { stderr } = await waitThrough(crashes(EQUAL, { isOutdated: true }).map((web) => [web]));
-  expect(stderr).toContain("web.1 (old) on n1: exit code 1");
+  const { stderr } = await waitThrough(crashes(EQUAL, { isOutdated: true, specVersion: 3 }).map((web) => [web]));
+  expect(stderr).toContain("web.1 (version 3) on n1: exit code 1");
   expect(stderr).not.toContain("no config");
 });
 
@@ -113,4 +114,12 @@ test("after a rollback, the CLI's last line of output mentions the rollback only
 test("a failure that heals takes one line, without the task's output", async () => {
   const { stderr } = await waitThrough(crashes(["exit code 1", "exit code 1"]).map((web) => [web]));
   expect(stderr).toMatch(/^ {2}… web .*exit code 1\n {2}✓ web .*\n$/);
+});
+
+test("an error names the first service that has failed, and then the other one", async () => {
+  const failed = (name: string) =>
+    progressView(name, { state: "paused", done: true, ok: false, message: "exit code 1" });
+  expect(findFailure([failed("migrate"), failed("web")], undefined)?.message).toBe(
+    "migrate: exit code 1 (also not done: web)",
+  );
 });
