@@ -35,6 +35,8 @@ import type { Simulation } from "./simulation.ts";
 const RESTART_MS = 1_000;
 /** The coordinator always detects a pause longer than this, and then restarts all leases. */
 const NOTICED_PAUSE_MS = 2_010;
+/** Far more than can delay the end of one lease. */
+const MAX_KEPT_PAUSES = 100;
 /** A pause of this length always makes the check of the leases late, so the coordinator knows of its own delay. */
 const DELAYING_PAUSE_MS = 400;
 /** The same connect timeout as in src/ssh. */
@@ -89,7 +91,7 @@ export class CoordinatorMachine implements NetworkMachine {
   /** The simulation time at which the coordinator last resumed from a pause. */
   resumedMs = 0;
   #pausedMs = 0;
-  /** The pauses of the present process, in simulation time. They do not overlap. */
+  /** The latest pauses of the present process, in simulation time. They do not overlap. */
   readonly #delays: { readonly fromMs: number; untilMs: number }[] = [];
   /** The error with which the coordinator exited for good, because the agents had accepted another one. */
   refused: string | undefined;
@@ -315,6 +317,7 @@ export class CoordinatorMachine implements NetworkMachine {
   pause(forMs: number): void {
     this.#pausedMs = this.#simulation.nowMs;
     if (!this.isPaused) this.#delays.push({ fromMs: this.#pausedMs, untilMs: this.#pausedMs + forMs });
+    if (this.#delays.length > MAX_KEPT_PAUSES) this.#delays.shift();
     this.#process?.pauseUntil(this.#simulation.nowMs + forMs);
     if (forMs > NOTICED_PAUSE_MS) this.resumedMs = Math.max(this.resumedMs, this.#simulation.nowMs + forMs);
   }
