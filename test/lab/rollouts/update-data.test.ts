@@ -71,6 +71,17 @@ describe("a new version that exits", () => {
     expect(await failAfter(project, script)).toContain(`did not go back to version 1, because ${path} has changed`);
     await project.remove();
   });
+
+  test("a stop ends the restarts of a paused update, and a rollback and a start bring the old version back", async () => {
+    const project = new ProjectFolder(cluster, "stopped");
+    await failAfter(project, "echo started >> /data/log");
+    await project.must("davit stop db");
+    expect(await lab.containers("n1", "davit.stack=stopped")).toEqual([]);
+    await project.must("davit rollback && davit start db");
+    await project.untilHealthy("db", 1);
+    expect(await project.must("davit exec db sh -c 'echo $WEB_VERSION; cat /data/PG_VERSION'")).toBe("v1\n17");
+    await project.remove();
+  });
 });
 
 test("blue-green updates with a host's folder or an image's volume are accepted with a warning", async () => {
