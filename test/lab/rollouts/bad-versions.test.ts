@@ -82,8 +82,9 @@ test("a version that answers 500 causes a notification, whose remedy brings the 
   onTestFinished(() => receiver.stop(true));
   await coordinator.must(["notify", "add", "webhook", receiver.url.href]);
   const stack = new LabStack(cluster, "site");
-  for (const tag of ["v1", "sick"])
-    await stack.mustDeploy({ web: { image: stack.image(tag), "x-davit": { ingress: [routeOf(), routeOf("/api")] } } });
+  // Without `settle`, the update would request the route, and fail.
+  const settings = { settle: "2s", ingress: [routeOf(), routeOf("/api")] };
+  for (const tag of ["v1", "sick"]) await stack.mustDeploy({ web: { image: stack.image(tag), "x-davit": settings } });
   await waitUntil("the notification arrives", 240_000, async () => {
     expect([await statusAt("n2"), await statusAt("n2", "/api")]).toEqual([500, 404]);
     return messages.includes("answers with errors at site.test/");
