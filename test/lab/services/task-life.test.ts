@@ -45,7 +45,7 @@ test.concurrent("an update may need over a minute to listen, and fails at its de
   expect([exitCode, stderr]).toEqual([6, expect.stringContaining("no progress for 20 s")]);
 });
 
-test.concurrent("only a server waits for the port of its image, although a worker has the same image", async () => {
+test.concurrent("a server always waits for the port of its image, a worker only once, and a migration never", async () => {
   const stack = new LabStack(cluster, "queue");
   for (const VERSION of ["1", "2"]) {
     const environment = { VERSION, API: "http://api:8080" };
@@ -58,7 +58,7 @@ test.concurrent("only a server waits for the port of its image, although a worke
   }
   const events = (await davit("events", "--since", "1h", "--json")).split("\n");
   const waits = events.flatMap((line) => /"queue_(\w+)\.1 on [^"]*waits until it listens/.exec(line)?.[1] ?? []);
-  expect(waits).toEqual(["api", "api"]);
+  expect(waits.toSorted()).toEqual(["api", "api", "worker"]);
 });
 
 test.concurrent("a replica keeps its host name over an exit, a stop, an update, a move and a removal", async () => {
@@ -189,7 +189,7 @@ test.concurrent("an update does not wait for an unchanged dependency that is unh
   };
   await stack.mustDeploy({ db, web: { ...WEB, ...AFTER_DB } }, ["data"]);
   await exec("sick_db", "touch /data/sick");
-  await stack.untilReason("db", /because it has data/);
+  await stack.untilReason("db", /may be recovering its data/);
   const { exitCode, stderr } = await stack.deploy(
     { db, web: { ...WEB, ...AFTER_DB, image: stack.image("v2") } },
     ["web"],

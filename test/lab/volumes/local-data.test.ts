@@ -148,7 +148,7 @@ test("the kinds of data that the manual names can be backed up", async () => {
     const { exitCode, stderr } = await shop.run(`davit volume backup shop_${service} --to n2:/srv/backups`);
     return exitCode === 0 ? "yes" : stderr.replace(/^[^]*there is no volume[^]*$/, "no");
   };
-  expect(await observe(describe)).toEqual(column("backup"));
+  expect(await observe(describe)).toEqual(column("restored singly"));
 });
 
 test("the replacement of a host does to each kind of data what the manual says", async () => {
