@@ -85,7 +85,7 @@ export function settleMoment(
   const { liveReason: reason, pausesMs, volumes, apartFrom = [] } = result;
   const pauseMs = pausesMs.length === 0 ? undefined : Math.max(...pausesMs);
   if (reason === undefined) {
-    const shared = volumes.length > 1 ? ` of ${volumes.toSorted().join(" and ")}` : "";
+    const shared = volumes.length > 1 ? ` across ${volumes.toSorted().join(" and ")}` : "";
     return {
       pauseMs,
       notes: [`it is crash-consistent${shared}, ${describePauses(pausesMs)}`],

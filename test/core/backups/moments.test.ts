@@ -71,3 +71,10 @@ test("after two futile pauses a schedule pauses only once a week, but a backup b
     warnings: [],
   });
 });
+
+test("a backup names the volumes that were copied in one pause", () => {
+  const result = { pausesMs: [250], volumes: ["uploads", "data"] };
+  expect(settleMoment(plan(new Shop()), result, undefined, 0).notes).toEqual([
+    "it is crash-consistent across data and uploads, with a pause of 0.3 s",
+  ]);
+});
