@@ -8,7 +8,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { classicFiles, tarOf } from "#test/images/archives.ts";
 import { cleanLab } from "../harness/cluster.ts";
 import { diskOf } from "../harness/host-disk.ts";
-import { pushPostgres } from "../harness/images/postgres-image.ts";
+import { pushOfficialPostgres } from "../harness/images/postgres-image.ts";
 import { testLab } from "../harness/lab.ts";
 import { type Laptop, openLaptop } from "../harness/laptop.ts";
 import { runOrThrow } from "../harness/run-command.ts";
@@ -69,8 +69,7 @@ beforeAll(async () => {
   await cleanLab(lab);
   await lab.up(0, "bare");
   await lab.registryUp();
-  const variables = ["POSTGRES_HOST_AUTH_METHOD=trust"];
-  await pushPostgres(lab, { repository: "library/postgres", tag: "17", port: 5432, variables });
+  await pushOfficialPostgres(lab);
   await lab.add("n1", HOST_KIND, { disk: "4G", memory: "1G" });
   laptop = await openLaptop(lab);
   project = join(laptop.home, "guestbook");

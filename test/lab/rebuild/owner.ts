@@ -6,7 +6,7 @@ import { expect } from "vitest";
 import type { StatusView } from "#contract/monitoring/status.ts";
 import { cleanLab, waitUntil } from "../harness/cluster.ts";
 import { condaProgram } from "../harness/conda-programs.ts";
-import { pushPostgres } from "../harness/images/postgres-image.ts";
+import { pushOfficialPostgres } from "../harness/images/postgres-image.ts";
 import type { Lab } from "../harness/lab.ts";
 import { type Laptop, openLaptop } from "../harness/laptop.ts";
 import type { CommandResult } from "../harness/run-command.ts";
@@ -40,12 +40,7 @@ export class Owner {
     await cleanLab(lab);
     await lab.up(0, "bare");
     await lab.registryUp();
-    await pushPostgres(lab, {
-      repository: "library/postgres",
-      tag: "17",
-      port: 5432,
-      variables: ["POSTGRES_HOST_AUTH_METHOD=trust"],
-    });
+    await pushOfficialPostgres(lab);
     this.#images = { postgres: this.#copyTag("library/postgres", "17"), web: this.#copyTag("web", "v1") };
     await Promise.all([...this.hosts.map((host) => lab.add(host, "ready")), lab.add("nas", "bare", { disk: "3G" })]);
     await lab.on("nas", "useradd -m -p '*' ann && ssh-keygen -q -t ed25519 -N '' -f /root/ann");

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
-import { pushPostgres } from "../harness/images/postgres-image.ts";
+import { pushOfficialPostgres } from "../harness/images/postgres-image.ts";
 import { testLab } from "../harness/lab.ts";
 import { runBlock } from "../tutorial/reader-shell.ts";
 import { readSteps } from "../tutorial/steps.ts";
@@ -106,8 +106,7 @@ beforeAll(async () => {
   await cleanLab(lab);
   await lab.up(0, "bare");
   await lab.registryUp();
-  const variables = ["POSTGRES_HOST_AUTH_METHOD=trust"];
-  const postgres = await pushPostgres(lab, { repository: "library/postgres", tag: "17", port: 5432, variables });
+  const postgres = await pushOfficialPostgres(lab);
   await lab.up(3, "ready");
   await startSwarm(stackFiles(`${lab.registry}/web:v1`, postgres));
   for (const folder of [".ssh", "bin"]) mkdirSync(join(home, folder), { mode: 0o700 });

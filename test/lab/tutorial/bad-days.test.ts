@@ -8,7 +8,7 @@ import type { StandbyView } from "#contract/cluster/standby.ts";
 import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
-import { pushPostgres } from "../harness/images/postgres-image.ts";
+import { pushOfficialPostgres } from "../harness/images/postgres-image.ts";
 import { type HostKind, testLab } from "../harness/lab.ts";
 import { allowOnlySudoUser, type Laptop, openLaptop } from "../harness/laptop.ts";
 import { SECTIONS_BY_EVENT } from "./bad-days-sections.ts";
@@ -36,8 +36,7 @@ beforeAll(async () => {
   await cleanLab(lab);
   await lab.up(0, "bare");
   await lab.registryUp();
-  const variables = ["POSTGRES_HOST_AUTH_METHOD=trust"];
-  postgresImage = await pushPostgres(lab, { repository: "library/postgres", tag: "17", port: 5432, variables });
+  postgresImage = await pushOfficialPostgres(lab);
   for (const host of FIRST_HOSTS) await rentHost(host, "ready");
   laptop = await newLaptop();
   mkdirSync(folder());

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { pushVersions } from "../apps/images.ts";
 import { BINARY, cleanLab } from "../harness/cluster.ts";
-import { pushPostgres } from "../harness/images/postgres-image.ts";
+import { pushOfficialPostgres } from "../harness/images/postgres-image.ts";
 import { testLab } from "../harness/lab.ts";
 import { allowOnlySudoUser, type Laptop, openLaptop } from "../harness/laptop.ts";
 import { matchesScreen, readComposeFile, readExamples } from "./examples.ts";
@@ -23,8 +23,7 @@ beforeAll(async () => {
   await lab.up(0, "bare");
   await lab.registryUp();
   await pushVersions(lab, "nginx", "library/nginx", ["1.27-alpine", "1.28-alpine"]);
-  const variables = ["POSTGRES_HOST_AUTH_METHOD=trust"];
-  await pushPostgres(lab, { repository: "library/postgres", tag: "17", port: 5432, variables });
+  await pushOfficialPostgres(lab);
   await lab.up(HOSTS.length, "ready");
   laptop = await openLaptop(lab);
   mkdirSync(join(laptop.home, "bin"));

@@ -6,7 +6,7 @@ import { mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished } from "vitest";
 import { BINARY, cleanLab } from "../harness/cluster.ts";
-import { pushPostgres } from "../harness/images/postgres-image.ts";
+import { pushOfficialPostgres } from "../harness/images/postgres-image.ts";
 import type { Lab } from "../harness/lab.ts";
 import { openLaptop } from "../harness/laptop.ts";
 import { pushBun } from "./bun-image.ts";
@@ -27,9 +27,7 @@ async function startRegistry(lab: Lab): Promise<void> {
   await cleanLab(lab);
   await lab.up(0, "bare");
   await lab.registryUp();
-  // This image requires a password, but does not give it to the database's user.
-  const variables = ["POSTGRES_HOST_AUTH_METHOD=trust"];
-  await pushPostgres(lab, { repository: "library/postgres", tag: "17", port: 5432, variables });
+  await pushOfficialPostgres(lab);
   await pushBun(lab, "oven/bun:1");
 }
 

@@ -59,3 +59,10 @@ export async function pushPostgres(
   await lab.destroy(HOST);
   return image;
 }
+
+/** Pushes the stand-in for Docker Hub's postgres:17. The registry outlives a test, so all tests must use the same one. */
+export function pushOfficialPostgres(lab: Lab): Promise<string> {
+  // This image requires a password, but does not give it to the database's user.
+  const variables = ["POSTGRES_HOST_AUTH_METHOD=trust"];
+  return pushPostgres(lab, { repository: "library/postgres", tag: "17", port: 5432, variables });
+}
