@@ -3,7 +3,15 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
 import { onlyCommandIn } from "#test/remedies/commands.ts";
-import { type Cluster, CoordinatorProcess, joinNodes, startCluster, waitUntil } from "../harness/cluster.ts";
+import {
+  cleanLab,
+  type Cluster,
+  CoordinatorProcess,
+  joinNodes,
+  startCluster,
+  startCoordinator,
+  waitUntil,
+} from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { buildOldVersion } from "../harness/old-version.ts";
 import { LabStack } from "../harness/stack.ts";
@@ -28,25 +36,23 @@ async function deployShop(): Promise<void> {
 }
 
 beforeAll(async () => {
-  cluster = await startCluster({ lab, nodes: 2 });
+  await cleanLab(lab);
+  const nodes = await lab.up(2, "ready");
+  await lab.registryUp();
+  cluster = await startCoordinator(lab, nodes, [], await buildOldVersion("0.3.0"));
   await deployShop();
   await lab.on("n1", `echo paid > ${FILE}`);
 });
-afterAll(() => cluster.down());
+afterAll(() => cleanLab(lab));
 
 test("the backups of davit 0.3.0 are a problem until the remedy has added the recovery key", async () => {
-  const { coordinator } = cluster;
-  const old = new CoordinatorProcess(coordinator.dataDir, undefined, await buildOldVersion("0.3.0"));
-  await coordinator.stop();
-  try {
-    await old.start();
-    await old.untilConnected();
-    await old.must(["volume", "backup", "shop_data"]);
-  } finally {
-    await old.stop();
-    await coordinator.start();
-  }
+  await davit("volume", "backup", "shop_data");
+  await cluster.coordinator.stop();
+  const coordinator = new CoordinatorProcess(cluster.coordinator.dataDir);
+  cluster = { ...cluster, coordinator };
+  await coordinator.start();
   await coordinator.untilConnected();
+  await coordinator.must(["upgrade", "--yes"], { timeoutMs: 240_000 });
   const problems = await volumeProblems();
   expect(problems).toMatchObject([{ kind: "volume_backup_lacks_key" }]);
   await davit(...onlyCommandIn(problems[0]?.remedy ?? ""));
@@ -80,7 +86,6 @@ test("after their host is reinstalled, no backup is shown, and the remedy starts
 test("after the loss of all hosts, the recovery key opens the backups, and they continue", async () => {
   const key = await davit("recovery-key");
   const archive = await lab.on("n2", "tar -C /srv -cz kept | base64 -w0");
-  await cluster.down();
   cluster = await startCluster({ lab, nodes: 2 });
   await lab.on("n2", `echo ${archive} | base64 -d | tar -C /srv -xz`);
   const from = ["shop_data", "--from", REPOSITORY];
