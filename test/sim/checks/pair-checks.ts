@@ -188,9 +188,11 @@ export class PairChecks extends BaseObserver {
     const pair = this.#pair;
     const machine = pair.machines.find(({ member }) => member?.status().problem?.command === "sudo davit takeover");
     if (pair.status?.problem?.kind === "standby_has_no_data") return void pair.addStandby();
-    // After a forced takeover, the nodes may refuse a coordinator that has removed its standby. It restarts for ever.
-    const isRefused = pair.wasForced && pair.current.file.row === undefined && pair.isCurrentRefused;
-    if (isRefused && pair.other.member?.status().problem?.kind === "standby_unreachable") return pair.keepOther();
+    // After a forced takeover, either may have removed the other. A coordinator that nodes refuse restarts for ever.
+    const other = pair.other.member?.status();
+    const hasRemovedOther = pair.current.file.row === undefined && other?.problem?.kind === "standby_unreachable";
+    const areApart = hasRemovedOther || other?.role === "single";
+    if (pair.wasForced && pair.isCurrentRefused && areApart) return pair.keepOther();
     const isMisled = pair.isCurrentRefused && this.#isStaleCoordinatorAccepted();
     if (this.#findings.exempts("P4 nodes obey old data", isMisled)) return this.#cluster.resetMisledNodes();
     if (machine === undefined) return;

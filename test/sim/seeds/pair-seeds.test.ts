@@ -14,6 +14,10 @@ test("if a forced takeover has left two coordinators, the commands in the accept
   expect(violationsOf(246_537_170, 246_537_170, "pair")).toEqual([]);
 });
 
+test("if the coordinator that took over has removed its standby, adding that again repairs the pair", () => {
+  expect(violationsOf(1_924_260_736, 1_924_260_736, "pair")).toEqual([]);
+});
+
 test("if all nodes have lost their files and accepted a copy of old data, resetting them repairs the pair", () => {
   expect(violationsOf(589_909_666, 589_909_666, "pair")).toEqual([]);
 });
