@@ -131,11 +131,11 @@ test("the command names a request that it has cut, which x-davit.drain would hav
   };
   await deploy({ app: app("v1") });
   await waitForAnswer("v1");
-  const patient = { "x-davit": { drain: "60s" } };
-  expect(await updateUnderSlowRequest(app("v2", patient))).toEqual([
+  expect(await updateUnderSlowRequest(app("v2"))).toEqual([
     expect.stringMatching(/cut_app: 1 request or connection was .* x-davit.drain/),
     expect.any(String),
   ]);
+  const patient = { "x-davit": { drain: "60s" } };
   expect(await updateUnderSlowRequest(app("v3", patient))).toEqual([expect.not.stringContaining("x-davit.drain"), 200]);
 });
 
