@@ -60,7 +60,7 @@ const DESCRIBERS: readonly { readonly path: string; readonly describe: (before: 
     { path: "exposed", describe: () => "exposed ports that new tasks wait for" },
     { path: "reach.policy", describe: () => "network policy" },
     { path: "reach.names", describe: () => "network aliases" },
-    { path: "reach", describe: () => "" },
+    { path: "reach.drainMs", describe: (before, after) => `drain ${formatDrain(before)} → ${formatDrain(after)}` },
     { path: "dependsOn", describe: () => "depends_on" },
     { path: "links", describe: () => "links" },
     {
@@ -86,6 +86,7 @@ export function describeSpecChange(before: ServiceSpec, after: ServiceSpec): rea
     const rollbackOrder = policies.automatic.includes("rollbackOrder") ? "automatic" : spec.rollback.order;
     return {
       ...spec,
+      reach: spec.reach ?? {},
       update: { ...spec.update, order, failureAction },
       rollback: { ...spec.rollback, order: rollbackOrder },
     };
@@ -255,6 +256,10 @@ function formatPorts(value: unknown): string {
         `${hostIp === undefined ? "" : `${withBrackets(hostIp)}:`}${from === to ? from : `${from}-${to}`}:${target}/${protocol}`,
     )
     .join(" ");
+}
+
+function formatDrain(value: unknown): string {
+  return typeof value === "number" ? `${value / 1_000} s` : "default";
 }
 
 function formatAutoscale(value: unknown): string {
