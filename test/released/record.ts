@@ -39,6 +39,7 @@ try {
   await addTenant(installed);
   await editAndRollBack(installed);
   await failDeployment(installed);
+  await undoWithData(installed);
   await addStandby(installed, binary);
   await cutPowerDuringMove(installed);
   await recorded.start();
@@ -163,6 +164,20 @@ async function failDeployment(coordinator: CoordinatorProcess): Promise<void> {
   });
 }
 
+/** Adds the stack `diary` and the cluster's backups. An update has made a backup, and was undone with its data. */
+async function undoWithData(coordinator: CoordinatorProcess): Promise<void> {
+  const deploy = (tag: string): Promise<string> => {
+    const db = { image: `${lab.registry}/web:${tag}`, stop_grace_period: "1s", volumes: ["days:/days"] };
+    const stdin = JSON.stringify({ services: { db }, volumes: { days: {} } });
+    return coordinator.must(["deploy", "-f", "-", "--name", "diary", "--wait-monitor"], { stdin });
+  };
+  await deploy("v1");
+  await coordinator.must(["exec", "diary_db", "touch", "/days/first"]);
+  await coordinator.must(["backup", "--to", "n2:/srv/cluster", "--exclude", "shop", "--yes"], { timeoutMs: 300_000 });
+  await deploy("v2");
+  await coordinator.must(["rollback", "-p", "diary", "--data", "--yes"], { timeoutMs: 300_000 });
+}
+
 async function nodeWithout(coordinator: CoordinatorProcess, volume: string): Promise<string> {
   const { nodes } = await coordinator.get<VolumeView>(`/v1/volumes/${volume}`);
   return nodes.includes("n1") ? "n2" : "n1";
@@ -271,7 +286,7 @@ async function readablePaths(coordinator: CoordinatorProcess, paths: readonly st
     volumes: "name",
     secrets: "name",
   };
-  const found = ["/v1/audit"];
+  const found = ["/v1/audit", "/v1/stacks/cart/deployments", "/v1/stacks/diary/deployments"];
   for (const [list, key] of Object.entries(named)) {
     const items = await coordinator.get<Readonly<Record<string, readonly Readonly<Record<string, string>>[]>>>(
       `/v1/${list}`,
@@ -291,6 +306,7 @@ async function readablePaths(coordinator: CoordinatorProcess, paths: readonly st
     "grants",
     "sites",
     "limits",
+    "cluster-backup",
   ];
   return [...[...plain, ...more].map((name) => `/v1/${name}`).filter((path) => paths.includes(path)), ...found];
 }
