@@ -38,8 +38,9 @@ export class MoveChecks extends BaseObserver {
     const state = this.#state;
     if (state === undefined || coordinating !== this.#coordinating) return;
     const placed: Task[] = [];
+    const stoppedIds = new Set(commit.changes.flatMap(stoppedTaskIds));
     for (const change of commit.changes) {
-      this.#check(state, change);
+      this.#check(state, change, stoppedIds);
       // Check only new placements, because a user may remove resources that a node has already assigned.
       if (change.op === "put" && change.kind === "task" && acquiresResources(state, change.record))
         placed.push(change.record);
@@ -48,11 +49,11 @@ export class MoveChecks extends BaseObserver {
     for (const task of placed) this.#checkGenericResources(state, task);
   }
 
-  #check(state: MutableState, change: Change): void {
+  #check(state: MutableState, change: Change, stoppedIds: ReadonlySet<string>): void {
     if (change.op === "delete" || change.kind !== "task") return;
     const task = change.record;
     const before = state.task.get(task.id);
-    if (before === undefined) this.#checkParallelism(state, task);
+    if (before === undefined) this.#checkParallelism(state, task, stoppedIds);
     if (task.nodeId !== undefined && before?.nodeId === undefined) {
       this.#checkDependencies(state, task);
       this.#offered.set(task.id, state.node.get(task.nodeId)?.generic);
@@ -90,7 +91,8 @@ export class MoveChecks extends BaseObserver {
 
   // --- S9
 
-  #checkParallelism(state: MutableState, task: Task): void {
+  /** `stoppedIds` are the tasks that the same commit stops, for example because the service has fewer replicas. */
+  #checkParallelism(state: MutableState, task: Task, stoppedIds: ReadonlySet<string>): void {
     const service = state.service.get(task.serviceId);
     const isMove = (one: Task): boolean => one.startCause === "drain" || one.startCause === "rebalance";
     if (service?.mode.kind !== "replicated" || !isMove(task)) return;
@@ -112,6 +114,7 @@ export class MoveChecks extends BaseObserver {
         one.desired === "running" &&
         // A cancelled replacement does not count. The original task keeps running.
         one.deregistration === undefined &&
+        !stoppedIds.has(one.id) &&
         isMove(one) &&
         // When two versions run side by side, each has its own limit.
         one.specVersion === task.specVersion &&
@@ -237,4 +240,10 @@ function nameOf(state: MutableState, task: Task): string {
 
 function amountOf(what: number | readonly string[] = 0): number {
   return typeof what === "number" ? what : what.length;
+}
+
+function stoppedTaskIds(change: Change): readonly string[] {
+  if (change.op === "delete" || change.kind !== "task") return [];
+  const { id, desired, deregistration } = change.record;
+  return desired === "running" && deregistration === undefined ? [] : [id];
 }
