@@ -91,7 +91,12 @@ async function failOver(project: Project): Promise<void> {
     before = await masterOf(project);
     await project.exec("sentinel", `${SENTINEL} FAILOVER m`);
   });
-  await eventually(async () => expect(await masterOf(project)).not.toBe(before));
+  await eventually(async () => {
+    const master = await masterOf(project);
+    // Another Sentinel can undo the promotion before it hears of the request. A repeat is refused while one runs.
+    if (master === before) await project.exec("sentinel", `${SENTINEL} FAILOVER m`);
+    expect(master).not.toBe(before);
+  });
 }
 
 const ANNOUNCE = "--replica-announce-ip sentinel-two-addresses";
