@@ -66,6 +66,8 @@ export class FakeProxy implements ProxySocket {
   onCommand: () => void = () => undefined;
   /** If set, systemd fails to start the proxy with this message. */
   startFails: string | undefined;
+  /** What journalctl prints for the proxy's unit. */
+  journal = "";
   /** Whether systemd starts the proxy at boot. */
   isEnabled = false;
   #pid = 100;
@@ -80,6 +82,7 @@ export class FakeProxy implements ProxySocket {
   readonly run: RunHostCommand = async (argv) => {
     const [program, verb] = argv;
     if (program === "ufw" || program === "firewall-cmd") return { exitCode: 127, stdout: "", stderr: "" };
+    if (program === "journalctl") return { exitCode: 0, stdout: this.journal, stderr: "" };
     if (program === "/usr/sbin/haproxy") {
       const file = (argv.at(-1) ?? "").slice(DIRECTORY.length + 1);
       const said = this.refuses(this.files.texts.get(file) ?? "");

@@ -60,6 +60,12 @@ WantedBy=multi-user.target
 `;
 }
 
+/** HAProxy logs why it gives up, and env logs why it cannot run HAProxy. With --quiet, systemctl may print nothing. */
+function findStartFailure(journal: string, stderr: string): string {
+  const logged = journal.split("\n").findLast((line) => line.includes("[ALERT]") || line.startsWith("/usr/bin/env:"));
+  return (logged ?? stderr).trim() || `see journalctl -u ${INGRESS_UNIT} on the host`;
+}
+
 export class ProxyUnit {
   readonly #run: RunHostCommand;
   readonly #paths: IngressPaths;
@@ -80,14 +86,8 @@ export class ProxyUnit {
     });
     if (result.exitCode === 0) return;
     const journal = await this.#run(["journalctl", "-u", INGRESS_UNIT, "-n", "20", "-o", "cat", "--no-pager"]);
-    const errorLines = journal.stdout.split("\n").filter((line) => line.includes("[ALERT]"));
-    throw new DavitError(
-      "unavailable",
-      `cannot start the ingress proxy: ${errorLines.at(-1)?.trim() ?? result.stderr.trim()}`,
-      {
-        hint: `see journalctl -u ${INGRESS_UNIT} on the host`,
-      },
-    );
+    const reason = findStartFailure(journal.stdout, result.stderr);
+    throw new DavitError("unavailable", `cannot start the ingress proxy: ${reason}`);
   }
 
   /** Ends systemd's attempts to start the proxy, now and at boot. */
