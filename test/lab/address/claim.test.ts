@@ -9,10 +9,11 @@ import { visit } from "../chaos/requests.ts";
 import { waitUntil } from "../harness/cluster.ts";
 import { exampleBuilder } from "../harness/images/example-builder.ts";
 import { testLab } from "../harness/lab.ts";
+import { breakProxy } from "../harness/network/break-proxy.ts";
 import { MEMBERS, type PairCluster } from "../harness/pair-cluster.ts";
 import { startHetznerApi } from "./hetzner-api.ts";
 import { NAME_SERVER, newKey, replaceKey, resolveName, startNameServer } from "./name-server.ts";
-import { breakProxy, printLogs, recover, SETTLE_MS, startSite, visitDuring } from "./site.ts";
+import { printLogs, recover, SETTLE_MS, startSite, visitDuring } from "./site.ts";
 
 const EXAMPLE = join(import.meta.dirname, "../../../examples/claim-address");
 const SERVICE = "claim-address_claim";

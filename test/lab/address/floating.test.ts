@@ -4,18 +4,10 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, tes
 import { visit } from "../chaos/requests.ts";
 import { waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
+import { breakProxy } from "../harness/network/break-proxy.ts";
 import { MEMBERS, type PairCluster } from "../harness/pair-cluster.ts";
 import { deployFloatingAddress, findHolders, FLOATING_EXAMPLE, floatingAddress } from "./floating-address.ts";
-import {
-  breakProxy,
-  healthStatus,
-  printLogs,
-  recover,
-  SETTLE_MS,
-  startSite,
-  visitDuring,
-  type Visits,
-} from "./site.ts";
+import { healthStatus, printLogs, recover, SETTLE_MS, startSite, visitDuring, type Visits } from "./site.ts";
 
 const POWER_CUTS = Number(process.env["ADDRESS_POWER_CUTS"] ?? 20);
 const SERVICE = "floating-address_keepalived";

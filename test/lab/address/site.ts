@@ -32,13 +32,6 @@ export function healthStatus(address: string): Promise<number> {
   );
 }
 
-/** Stops the proxy, and makes each start fail until the returned function is called. */
-export async function breakProxy(lab: Lab, host: string): Promise<() => Promise<void>> {
-  // systemd ends the workers. Killing all of the unit's processes can fail, because they end in the meantime.
-  await lab.on(host, "chmod -x /usr/sbin/haproxy; systemctl kill --kill-whom=main --signal=KILL davit-ingress");
-  return async () => void (await lab.on(host, "chmod +x /usr/sbin/haproxy"));
-}
-
 /** Heals the links, powers all hosts on, and waits for their coordinators, tasks and proxies. */
 export async function recover({ lab, nodes, coordinator, untilSettled }: PairCluster): Promise<void> {
   await lab.heal();

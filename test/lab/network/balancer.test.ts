@@ -9,6 +9,7 @@ import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { describeEntry, LoadClient } from "../harness/clients/load-client.ts";
 import { BINARY, cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
+import { breakProxy } from "../harness/network/break-proxy.ts";
 import { runCommand } from "../harness/run-command.ts";
 import { LabStack } from "../harness/stack.ts";
 
@@ -155,10 +156,10 @@ describe.each(["tcp", "http"] as const)("behind a balancer that forwards %s", (m
 });
 
 test("the balancer leaves a node whose proxy cannot start", async () => {
-  await lab.on("n2", "chmod -x /usr/sbin/haproxy && systemctl kill --signal KILL davit-ingress");
+  const repair = await breakProxy(lab, "n2");
   process.stdout.write(`a node without a proxy was left after ${await untilBalancerSees("n2", "DOWN")} ms\n`);
   await expectNoFailedRequest(async () => {
-    await lab.on("n2", "chmod +x /usr/sbin/haproxy");
+    await repair();
     await untilBalancerSees("n2", "UP");
   });
 });

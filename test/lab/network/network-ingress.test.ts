@@ -14,6 +14,7 @@ import { LoadClient, type LoadTarget } from "../harness/clients/load-client.ts";
 import { type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
 import { pushTalker } from "../harness/images/talker-image.ts";
 import { testLab } from "../harness/lab.ts";
+import { killProxy } from "../harness/network/break-proxy.ts";
 import { runOrThrow } from "../harness/run-command.ts";
 import { acmeServerOf, startAcmeServer } from "../harness/servers/acme-server.ts";
 import { LabStack } from "../harness/stack.ts";
@@ -292,7 +293,7 @@ describe("updates under load", () => {
     await loadClient.stop();
     expect(loadClient.failures).toEqual([]);
     const file = join(lab.directory, "authority.pem");
-    await lab.on("n2", "systemctl kill -s KILL davit-ingress");
+    await killProxy(lab, "n2");
     await until200("n2", "https://shop.test/", "--cacert", file);
     await cluster.coordinator.stop();
     await lab.reboot("n2");
