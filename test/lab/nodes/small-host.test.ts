@@ -32,7 +32,7 @@ function tutorialFile(name: string): string {
 }
 
 async function davit(...argv: string[]): Promise<string> {
-  const { exitCode, stdout, stderr } = await laptop.davit(argv, { cwd: project, env: { NAME2: "n1", NAME3: "n1" } });
+  const { exitCode, stdout, stderr } = await laptop.davit(argv, { cwd: project, env: { NAME3: "n1" } });
   expect(exitCode, `davit ${argv.join(" ")}\n${stdout}${stderr}`).toBe(0);
   return stdout + stderr;
 }
@@ -95,7 +95,7 @@ test(
 
     await davit("rollback");
     expect(await guestbook()).toBe(`Round ${ROUNDS - 1}\nThe first entry`);
-    await davit("volume", "backup", "guestbook_data");
+    await davit("volume", "backup", "guestbook_data", "--to", "n1:/srv/backups");
     const build = makeBuild(laptop.home, "next");
     await davit("upgrade", "--yes", "--binary", build.path);
     expect(await lab.on("n1", "sha256sum /proc/$(systemctl show --value -p MainPID davit)/exe")).toContain(
