@@ -108,7 +108,8 @@ export class LeaseChecks extends BaseObserver {
     const nowMs = this.#cluster.simulation.nowMs;
     for (const id of watch.presence?.keys() ?? []) {
       const unresponsiveMs = nowMs - this.#silentSinceMs(watch.coordinating, id);
-      if (unresponsiveMs > CLEARLY_SILENT_MS) watch.renewedMs.set(id, nowMs);
+      const isPerhapsHeard = nowMs - (watch.perhapsRenewedMs.get(id) ?? -Infinity) <= CLEARLY_SILENT_MS;
+      if (unresponsiveMs > CLEARLY_SILENT_MS && !isPerhapsHeard) watch.renewedMs.set(id, nowMs);
       else if (unresponsiveMs > POSSIBLY_SILENT_MS) watch.perhapsRenewedMs.set(id, nowMs);
     }
   }
