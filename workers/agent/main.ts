@@ -101,7 +101,7 @@ import type { VolumeOperationDeps } from "./volumes/base/operation.ts";
 import type { ProgramObserver } from "./volumes/base/program.ts";
 import { DataWatch } from "./volumes/data-watch.ts";
 import { endLeftoverPauses } from "./volumes/moment/freeze.ts";
-import { endPauses } from "./volumes/moment/pause.ts";
+import { endPauses, isFrozen } from "./volumes/moment/pause.ts";
 import { removeLeftoverCopies } from "./volumes/moment/work-folder.ts";
 import { SentFilesStore } from "./volumes/sent-files/sent-files-store.ts";
 import { createVolumeDisk } from "./volumes/store/volume-disk.ts";
@@ -200,7 +200,7 @@ async function serve(paths: AgentPaths): Promise<number> {
   createDirectories(paths);
   void endLeftoverPauses();
   const systemd = createSdNotify(process.env["NOTIFY_SOCKET"]);
-  const volumes = new DockerVolumes(paths.engineSocket);
+  const volumes = new DockerVolumes(paths.engineSocket, isFrozen);
   const stores = createVolumeStores(volumes, config);
   const logArchive = createLogArchive(paths);
   const components = await createComponents(paths, config, stores, logArchive);

@@ -140,17 +140,35 @@ test("the images of other stacks may have any number of VOLUME paths", async () 
   expect(volumeCount).toBe(MAX_IMAGE_VOLUMES + 1);
 });
 
-test.each(["running", "paused"])(
-  "a volume's container that Docker lists as paused has its inspected state, because a full disk leaves the list outdated: %s",
-  async (state) => {
+test.each([
+  ["paused", "paused"],
+  ["paused", "running"],
+  ["running", "exited"],
+  ["created", "running"],
+])(
+  "a volume's container that Docker lists as %s has its inspected state %s, as after a full disk",
+  async (State, state) => {
+    const Mounts = [{ Source: "/srv/data", Destination: "/data" }];
     engine = await startSocketEngine((request) =>
       new URL(request.url).pathname.endsWith("/containers/json")
-        ? Response.json([{ Id: "db", State: "paused" }])
+        ? Response.json([{ Id: "db", State, Mounts }])
         : Response.json({ State: { Status: state } }),
     );
-    expect(await new DockerVolumes(engine.socketPath).containersUsing("data")).toMatchObject([{ id: "db", state }]);
+    const volumes = new DockerVolumes(engine.socketPath, () => false);
+    expect(await volumes.containersUsing("data")).toMatchObject([{ id: "db", state }]);
+    expect(await volumes.containersWriting(() => true)).toMatchObject([{ id: "db", state }]);
   },
 );
+
+test("a container that the agent has frozen is not inspected, because that could lengthen its pause", async () => {
+  engine = await startSocketEngine((request) =>
+    new URL(request.url).pathname.endsWith("/containers/json")
+      ? Response.json([{ Id: "db", State: "created" }])
+      : Response.json({ message: "unexpected request" }, { status: 500 }),
+  );
+  const volumes = new DockerVolumes(engine.socketPath, (id) => id === "db");
+  expect(await volumes.containersUsing("data")).toMatchObject([{ state: "running" }]);
+});
 
 test("a paused container counts as paused while Docker does not answer about it", async () => {
   engine = await startSocketEngine((request) =>
@@ -158,5 +176,7 @@ test("a paused container counts as paused while Docker does not answer about it"
       ? Response.json([{ Id: "db", State: "paused" }])
       : new Response(new ReadableStream({ start: (controller) => controller.enqueue(new TextEncoder().encode("{")) })),
   );
-  expect(await new DockerVolumes(engine.socketPath).containersUsing("data")).toMatchObject([{ state: "paused" }]);
+  expect(await new DockerVolumes(engine.socketPath, () => false).containersUsing("data")).toMatchObject([
+    { state: "paused" },
+  ]);
 });

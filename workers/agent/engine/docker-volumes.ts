@@ -1,13 +1,13 @@
 // Implements the EngineVolumes interface with Docker's HTTP API.
 
-import type { ContainerState, EngineContainer } from "#ports/container-engine.ts";
+import type { ContainerState } from "#ports/container-engine.ts";
 import type { EngineVolume, EngineVolumes, MountingContainer } from "#ports/engine-volumes.ts";
 import { ignoreEngineErrors } from "./docker-engine.ts";
 import { EngineHttp } from "./http-client.ts";
 import { type ContainerInspectJson, type ContainerListJson, readListedContainer } from "./wire.ts";
 
-/** Short, because the service stays paused while the agent waits. */
-const PAUSED_INSPECT_TIMEOUT_MS = 1_000;
+/** Short, because a service may stay paused while the agent waits. */
+const INSPECT_TIMEOUT_MS = 1_000;
 
 /** Timeout for deleting a volume. Docker responds only after it has deleted every file. */
 const REMOVE_TIMEOUT_MS = 30 * 60_000;
@@ -22,9 +22,12 @@ type VolumeJson = {
 
 export class DockerVolumes implements EngineVolumes {
   readonly #http: EngineHttp;
+  readonly #isFrozen: (containerId: string) => boolean;
 
-  constructor(socketPath: string) {
+  /** `isFrozen` tells whether the agent has frozen a container. Docker does not know that. */
+  constructor(socketPath: string, isFrozen: (containerId: string) => boolean) {
     this.#http = new EngineHttp(socketPath);
+    this.#isFrozen = isFrozen;
   }
 
   async list(): Promise<readonly EngineVolume[]> {
@@ -53,13 +56,12 @@ export class DockerVolumes implements EngineVolumes {
     const call = { query, description: `list the containers of volume ${name}` };
     const containers: MountingContainer[] = [];
     for (const json of (await this.#http.json("/containers/json", call)) as readonly ContainerListJson[]) {
-      const container = readListedContainer(json);
       const mounts = (json.Mounts ?? []).flatMap(({ Name, Destination, RW }) =>
         Name ? { volume: Name, target: Destination, ...(RW === false && { isReadOnly: true as const }) } : [],
       );
-      containers.push({ ...container, state: await this.#currentStateOf(container), mounts });
+      containers.push({ ...readListedContainer(json), mounts });
     }
-    return containers;
+    return await this.#withCurrentStates(containers);
   }
 
   async containersWriting(matches: (hostPath: string) => boolean): Promise<readonly MountingContainer[]> {
@@ -70,21 +72,23 @@ export class DockerVolumes implements EngineVolumes {
       const paths = (json.Mounts ?? []).flatMap(({ Name, Source, RW }) =>
         RW === false ? [] : ((Name ? devices.get(Name) : Source) ?? []),
       );
-      if (!paths.some(matches)) continue;
-      const container = readListedContainer(json);
-      containers.push({ ...container, state: await this.#currentStateOf(container) });
+      if (paths.some(matches)) containers.push(readListedContainer(json));
     }
-    return containers;
+    return await this.#withCurrentStates(containers);
   }
 
   /**
-   * Docker updates its list only after it has saved a container to disk. If the disk is full when a pause ends, the list
-   * shows the container as paused from then on, although it writes. If a pause has caught the start of a command, Docker
-   * does not answer about that container until the pause ends.
+   * Docker updates its list only after it has saved a container to disk. If the disk is full when a container starts,
+   * exits or resumes, the list shows its former state from then on.
    */
-  async #currentStateOf({ id, state }: EngineContainer): Promise<ContainerState> {
-    if (state !== "paused") return state;
-    const call = { description: `inspect container ${id.slice(0, 12)}`, timeoutMs: PAUSED_INSPECT_TIMEOUT_MS };
+  #withCurrentStates(listed: readonly MountingContainer[]): Promise<readonly MountingContainer[]> {
+    return Promise.all(listed.map(async (each) => ({ ...each, state: await this.#currentStateOf(each) })));
+  }
+
+  /** If a pause has caught the start of a command, Docker does not answer about that container until the pause ends. */
+  async #currentStateOf({ id, state }: MountingContainer): Promise<ContainerState> {
+    if (this.#isFrozen(id)) return "running";
+    const call = { description: `inspect container ${id.slice(0, 12)}`, timeoutMs: INSPECT_TIMEOUT_MS };
     const json = await ignoreEngineErrors(this.#http.json(`/containers/${id}/json`, call), ["not_found", "timeout"]);
     return json === undefined ? state : ((json as ContainerInspectJson).State.Status as ContainerState);
   }

@@ -21,6 +21,7 @@ export type FreezeDeps = Pick<VolumeOperationDeps, "clock" | "pauses" | "pidOf">
 export type Freeze = {
   /** The name of the systemd timer. */
   readonly timer: string;
+  readonly containerIds: readonly string[];
   /** `wasUnbroken` is false if a container was thawed before this call. */
   readonly end: () => Promise<{ readonly wasUnbroken: boolean; readonly durationMs: number }>;
   /** Resolves after any end, also one at the limit or for the stop of a container. */
@@ -64,7 +65,7 @@ export async function freeze(
     await end();
     throw error;
   });
-  return { timer: targets.timer, end, ended };
+  return { timer: targets.timer, containerIds: containers.map(({ id }) => id), end, ended };
 }
 
 /** Ends the pauses of an agent that has died. Its successor would count their failed health checks. */

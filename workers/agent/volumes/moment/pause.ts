@@ -61,6 +61,10 @@ export async function pause(deps: FreezeDeps, list: ListContainers, limitMs: num
   }
 }
 
+export function isFrozen(containerId: string): boolean {
+  return freezes.values().some(({ containerIds }) => containerIds.includes(containerId));
+}
+
 /** For an agent that stops. If its host is shutting down, no timer would end them. */
 export async function endPauses(): Promise<void> {
   await Promise.all([...freezes.values()].map(({ end }) => end()));
