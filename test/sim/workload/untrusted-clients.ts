@@ -130,14 +130,15 @@ export class UntrustedClients extends BaseObserver {
   }
 
   /**
-   * Whether so many of the coordinator's nodes have left the cluster that the others are no majority. It then keeps
-   * running, but no node may be ready for it.
+   * Whether so many of the coordinator's nodes have left the cluster, or lost their files, that the others are no
+   * majority. It then keeps running, but no node may be ready for it.
    */
   #isBlockedWithoutMajority({ running }: CoordinatorMachine): boolean {
     if (running === undefined) return false;
     const nodes = [...running.queue.state.node.values()];
     const voters = nodes.filter(({ confirmedDeadAtMs, edge }) => confirmedDeadAtMs === undefined && edge === undefined);
-    const remaining = voters.filter(({ id }) => this.#cluster.state.node.has(id));
+    const idsWithoutFiles = new Set(this.#cluster.nodes.flatMap(({ id, hasLostFiles }) => (hasLostFiles ? id : [])));
+    const remaining = voters.filter(({ id }) => this.#cluster.state.node.has(id) && !idsWithoutFiles.has(id));
     const hasLostMajority = remaining.length < voters.length && remaining.length * 2 <= voters.length;
     return hasLostMajority && !nodes.some(({ id }) => running.coordinator.isReady(id));
   }
