@@ -147,7 +147,10 @@ export async function runAgent(argv: readonly string[]): Promise<number> {
         break;
       case "network-remove":
         return await removeNetwork(
-          createNetworkControllers(paths, new DockerEngine(paths.engineSocket), () => false).controllers,
+          createNetworkControllers(paths, new DockerEngine(paths.engineSocket), () => ({
+            isConnected: false,
+            hasHeardPeers: false,
+          })).controllers,
         );
     }
     throw new DavitError("invalid_input", `unknown arguments for davit agent: "${argv.join(" ")}"`, {
@@ -354,7 +357,7 @@ async function createComponents(
   const bootId = readBootId();
   const facts = new NodeInfoReader(engine, clock, staticNodeInfo(paths, bootId), () => publishedPorts(core, relay));
   const conntrack = new Conntrack(runOnHost);
-  const { controllers, ingress, relay } = createNetworkControllers(paths, engine, () => core.isConnected);
+  const { controllers, ingress, relay } = createNetworkControllers(paths, engine, () => core);
   const signer = await loadAgentSigner(`${paths.configDir}/agent.key`);
   const folders = await loadNodeFolders(paths.stateDir, clock, createHasher(), () => core);
   const readImageDisk = (): Capacity => diskBytes(facts.imageDir ?? paths.stateDir);
@@ -487,7 +490,7 @@ function createServiceActivity(
 function createNetworkControllers(
   paths: AgentPaths,
   engine: DockerEngine,
-  isCoordinatorConnected: () => boolean,
+  coreOf: () => Pick<AgentCore, "isConnected" | "hasHeardPeers">,
 ): {
   readonly controllers: readonly NetworkController[];
   readonly ingress: IngressController;
@@ -501,6 +504,7 @@ function createNetworkControllers(
     clock,
     hasher: createHasher(),
     log: createLog("ingress"),
+    hasHeardPeers: () => coreOf().hasHeardPeers,
     stateDir: paths.stateDir,
   });
   const relay = new Ipv6RelayController({ clock, log: createLog("ipv6"), readAddresses: readIpv6Addresses });
@@ -515,7 +519,7 @@ function createNetworkControllers(
       keyPath: meshKeyPath(paths),
       directory: `${paths.stateDir}/mesh`,
       wireguardDirectory: WIREGUARD_DIR,
-      isCoordinatorConnected,
+      isCoordinatorConnected: () => coreOf().isConnected,
       unitDirectory: UNIT_DIRECTORY,
       recheckIntervalMs: MESH_RECHECK_INTERVAL_MS,
       watchDeletions: (onDeletion) => watchMeshDeletions(clock, monitors, onDeletion),

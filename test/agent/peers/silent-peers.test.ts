@@ -284,3 +284,11 @@ describe("the local node", () => {
     expect(world.links.dialled.length).toBeGreaterThan(before);
   });
 });
+
+test("all serving peers have reported once each peer with an endpoint has sent a report", async () => {
+  await world.begin();
+  world.setEndpoints(endpoint(SELF, 1), endpoint(PEER, 2));
+  expect(world.peers.haveAllServingReported).toBe(false);
+  await world.authenticatedStream(2);
+  expect(world.peers.haveAllServingReported).toBe(true);
+});

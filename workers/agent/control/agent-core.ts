@@ -469,6 +469,10 @@ export class AgentCore implements SharedSessionState {
     return this.#ports.disk.list(STATE_BACKUPS_FOLDER);
   }
 
+  get hasHeardPeers(): boolean {
+    return this.#peers?.haveAllServingReported ?? true;
+  }
+
   get isConnected(): boolean {
     return this.#session !== undefined;
   }

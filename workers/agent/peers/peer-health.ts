@@ -122,6 +122,10 @@ export class PeerHealth {
     return [...this.#awaitedUntilMs.values()];
   }
 
+  hasReported(nodeId: NodeId): boolean {
+    return this.#peers.get(nodeId)?.readyTaskIds !== undefined;
+  }
+
   hasValidReport(nodeId: NodeId, nowMs: number): boolean {
     const peer = this.#peers.get(nodeId);
     return peer?.readyTaskIds !== undefined && nowMs < peer.silentFromMs + EXPIRY_INTERVALS * this.#intervalMs;

@@ -147,6 +147,11 @@ export class Peers {
     return this.#receiver.askAboutData(volumes);
   }
 
+  /** Whether each peer with an endpoint that is not "out" has reported at least once. */
+  get haveAllServingReported(): boolean {
+    return this.#ring.every((peer) => !this.#servingNodes.has(peer) || this.#health.hasReported(peer));
+  }
+
   get unreachablePeers(): readonly NodeId[] {
     return this.#publisher.unreachablePeers;
   }

@@ -33,6 +33,7 @@ export class IngressHost {
   cgroup: string | undefined = "0::/system.slice/nginx.service";
   isIpv6Available = true;
   coreCount = 4;
+  hasHeardPeers = true;
 
   /** Creates an ingress controller. A second controller on the same host simulates an agent restart. */
   newController(): IngressController {
@@ -51,6 +52,7 @@ export class IngressHost {
       ipv6PortOwners: () => (port) => this.ipv6Owners[port],
       isIpv6Available: () => this.isIpv6Available,
       coreCount: this.coreCount,
+      hasHeardPeers: () => this.hasHeardPeers,
     });
   }
 }

@@ -20,8 +20,9 @@ export function createIngress(deps: {
   readonly clock: Clock;
   readonly log: Log;
   readonly hasher: Hasher;
+  readonly hasHeardPeers: () => boolean;
 }): IngressController {
-  const { stateDir, runCommand, clock, log, hasher } = deps;
+  const { stateDir, runCommand, clock, log, hasher, hasHeardPeers } = deps;
   const paths: IngressPaths = { directory: `${stateDir}/ingress`, runtimeDirectory: "/run/davit-ingress" };
   return new IngressController({
     paths,
@@ -32,6 +33,7 @@ export function createIngress(deps: {
     socket: createProxySocket(`${paths.runtimeDirectory}/master.sock`),
     clock,
     log,
+    hasHeardPeers,
     hash: (text) => hasher.hash(text),
     portOwners: createPortOwnerLookup,
     cgroupOf,

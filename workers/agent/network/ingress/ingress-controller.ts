@@ -11,9 +11,10 @@ import { WAITS_FOR_RELOAD } from "#core/facts/services/legacy-texts.ts";
 import { needsReload, routeKey, type TrustedProxies } from "#core/model/network/ingress.ts";
 import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
-import type { Clock, Timer } from "#ports/clock.ts";
+import type { Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { NetworkController, NetworkView } from "#ports/node-network.ts";
+import { BootWait, type BootWaitContext } from "./boot-wait.ts";
 import { ProxyConfigValidator } from "./config-validator.ts";
 import { EMPTY_POOL, type BackendPool, planBackendPool } from "./config/backend-pool.ts";
 import { DASHBOARD_BACKEND, isDashboardRoute, backendNamesByRoute } from "./config/dashboard-backend.ts";
@@ -72,15 +73,13 @@ const SAMPLE_INTERVAL_MS = 10_000;
 const BACKEND_POOL_FILE = "layout.json";
 const CERTIFICATES_DIRECTORY = "certificates";
 
-export type IngressContext = {
+export type IngressContext = BootWaitContext & {
   readonly paths: IngressPaths;
   readonly files: IngressFiles;
-  readonly runtimeFiles: IngressFiles;
   /** The agent's state files. Traffic statistics are stored there so that they outlive the proxy's files. */
   readonly stateFiles: IngressFiles;
   readonly unit: ProxyUnit;
   readonly socket: ProxySocket;
-  readonly clock: Clock;
   readonly log: Log;
   /** Returns a hex digest. */
   readonly hash: (text: string) => string;
@@ -119,6 +118,7 @@ export class IngressController implements NetworkController {
   #view: NetworkView | undefined;
   readonly #queue = new SerialQueue();
   readonly #idleConnections: IdleConnectionCloser;
+  readonly #bootWait: BootWait;
   readonly #counters: TrafficCounters;
   #sampleTimer: Timer | undefined;
   #pendingSample: Promise<void> = Promise.resolve();
@@ -132,6 +132,7 @@ export class IngressController implements NetworkController {
     this.#context = context;
     this.#proxy = new RunningProxy(context.socket, context.paths);
     this.#idleConnections = new IdleConnectionCloser(this.#proxy, this.#queue, context);
+    this.#bootWait = new BootWait(context, () => this.#applyAgainIn(0));
     this.#configValidator = new ProxyConfigValidator(context);
     this.#counters = new TrafficCounters({ files: context.stateFiles, bootMs: () => context.clock.bootMs() });
   }
@@ -281,7 +282,8 @@ export class IngressController implements NetworkController {
       // An admin's change of the trusted addresses does not wait until a reload is due.
       if (!deepEqual(this.#trusted, view.mesh.trustedProxies)) this.#reloadDueMs = Number.NEGATIVE_INFINITY;
       this.#trusted = view.mesh.trustedProxies;
-      await this.#applyConfig(fullConfig, view);
+      const isHealthy = fullConfig.isHealthy && !(await this.#bootWait.isWaiting());
+      await this.#applyConfig({ ...fullConfig, isHealthy }, view);
       // The firewall may be what keeps another program on these ports private.
       if (this.#startError === undefined) await this.#openPorts();
       this.#appliedView = view;

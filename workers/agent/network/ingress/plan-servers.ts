@@ -80,6 +80,18 @@ export function planIdleClose(
   return { commands, isDrained: draining.length === 0 };
 }
 
+/**
+ * Returns the commands that make HAProxy forget failed health checks. After a boot it checks servers before the mesh
+ * works, and a single failure then marks a server as down.
+ */
+export function planCheckReset(runningServers: RunningServers): readonly string[] {
+  return [...runningServers].flatMap(([backend, slots]) =>
+    slots.flatMap(({ name, isDisabled, isChecked }) =>
+      isChecked === true && !isDisabled ? `set server ${backend}/${name} health up` : [],
+    ),
+  );
+}
+
 /** `begin` must run before the routes' flags change, and `end` after that, when the new tasks are in use. */
 export function planHolds(
   runningServers: RunningServers,

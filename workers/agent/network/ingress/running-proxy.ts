@@ -23,7 +23,14 @@ import {
   type RunningServers,
   type Workers,
 } from "./parse-runtime.ts";
-import { planServers, planIdleClose, planDeregistration, type ServerCommands, planHolds } from "./plan-servers.ts";
+import {
+  planCheckReset,
+  planServers,
+  planIdleClose,
+  planDeregistration,
+  type ServerCommands,
+  planHolds,
+} from "./plan-servers.ts";
 import { MASTER, type ProxySocket } from "./proxy-socket.ts";
 
 /** Maximum payload of one command. HAProxy reads a command and its payload into one 16 KiB buffer. */
@@ -214,7 +221,13 @@ export class RunningProxy {
     const response = await this.#socket.send(worker, `show map ${this.#pathOf(HEALTH_MAP)}`);
     // A proxy that an older release started has no such map until its reload.
     if (response.startsWith("Unknown map")) return;
-    await this.#replaceMap(worker, HEALTH_MAP, parseMap(response), healthMap(config));
+    const loadedMap = parseMap(response);
+    if (loadedMap.size === 0 && config.isHealthy)
+      await this.#runAllOrThrow(
+        worker,
+        planCheckReset(parseServers(await this.#socket.send(worker, "show servers state"))),
+      );
+    await this.#replaceMap(worker, HEALTH_MAP, loadedMap, healthMap(config));
   }
 
   async #replaceMap(worker: string, name: string, loadedMap: ProxyMap, target: ProxyMap): Promise<void> {
