@@ -1,3 +1,5 @@
+// Tests how the agent explains a failed start of the ingress proxy's unit.
+
 import { expect, test } from "vitest";
 import { ProxyUnit } from "#workers/agent/network/ingress/proxy-unit.ts";
 import { DIRECTORY, FakeProxy, MemoryFiles } from "./fake-proxy.ts";
