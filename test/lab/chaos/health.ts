@@ -7,6 +7,7 @@ import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { findHolders, floatingAddress } from "../address/floating-address.ts";
+import type { EngineContainer } from "../harness/lab.ts";
 import { MEMBERS, type PairCluster } from "../harness/pair-cluster.ts";
 import { callApi } from "./api.ts";
 import { within } from "./attempts.ts";
@@ -65,7 +66,7 @@ async function checkEngines(cluster: PairCluster): Promise<readonly string[]> {
   );
   const lists = await Promise.all(
     cluster.nodes.map((host) =>
-      within(ENGINE_TIMEOUT_MS, `the engine of ${host} does not answer`, cluster.lab.containers(host, "davit.service")),
+      within(ENGINE_TIMEOUT_MS, `the engine of ${host} does not answer`, listRunning(cluster, host)),
     ),
   );
   const containers = lists.flat().filter(({ Labels }) => Labels["davit.service"] !== JOB);
@@ -77,6 +78,17 @@ async function checkEngines(cluster: PairCluster): Promise<readonly string[]> {
       .filter(({ containerId }) => !containers.some(({ Id }) => containerId === Id))
       .map(({ name, node }) => `the task ${name} has no container on ${node}`),
   ];
+}
+
+/** Docker's list keeps a container as running if it has exited while the disk was full. An inspection is right. */
+async function listRunning({ lab }: PairCluster, host: string): Promise<readonly EngineContainer[]> {
+  const listed = await lab.containers(host, "davit.service");
+  const isRunning = async ({ Id }: EngineContainer): Promise<boolean> => {
+    const answer = await fetch(`http://engine/containers/${Id}/json`, { unix: lab.engineSocket(host) });
+    return ((await answer.json()) as { readonly State?: { readonly Running: boolean } }).State?.Running === true;
+  };
+  const running = await Promise.all(listed.map(isRunning));
+  return listed.filter((_, index) => running[index]);
 }
 
 async function checkRequests({ lab, nodes }: PairCluster): Promise<readonly string[]> {
