@@ -6,7 +6,7 @@ import { mkdirSync, readFileSync, statfsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { classicFiles, tarOf } from "#test/images/archives.ts";
-import { cleanLab } from "../harness/cluster.ts";
+import { cleanLab, waitUntil } from "../harness/cluster.ts";
 import { diskOf } from "../harness/host-disk.ts";
 import { pushOfficialPostgres } from "../harness/images/postgres-image.ts";
 import { testLab } from "../harness/lab.ts";
@@ -130,6 +130,10 @@ test("images from a registry do not fill the disk either", async () => {
     writeFileSync(join(folder, "random"), randomBytes(50 * MIB));
     await lab.pushImage(`app:${round}`, folder, ["/bin/bun"]);
     await deploy(`${lab.registry}/app:${round}`, `Pull ${round}`);
+    // Until a version is stable, the node also keeps the image of the last one that was.
+    await waitUntil("the version is stable", 60_000, async () =>
+      /^\* .* completed /m.test(await davit("rollout", "history", "guestbook_web")),
+    );
   }
 
   const tags = await lab.on("n1", `docker image ls --format "{{.Tag}}" ${lab.registry}/app`);
