@@ -80,9 +80,9 @@ async function checkEngines(cluster: PairCluster): Promise<readonly string[]> {
   ];
 }
 
-/** Docker's list keeps a container as running if it has exited while the disk was full. An inspection is right. */
+/** Docker's list keeps the former state of a container that has started or exited while the disk was full. */
 async function listRunning({ lab }: PairCluster, host: string): Promise<readonly EngineContainer[]> {
-  const listed = await lab.containers(host, "davit.service");
+  const listed = await lab.containers(host, "davit.service", true);
   const isRunning = async ({ Id }: EngineContainer): Promise<boolean> => {
     const answer = await fetch(`http://engine/containers/${Id}/json`, { unix: lab.engineSocket(host) });
     return ((await answer.json()) as { readonly State?: { readonly Running: boolean } }).State?.Running === true;
