@@ -115,11 +115,11 @@ test("the mesh uses kernel WireGuard, and a published port answers on the other 
   for (const node of NODES) expect(await lab.on(node, "ip -details link show davit-wg")).toMatch(/^\s+wireguard /m);
 });
 
-test("the agent's four monitors of the kernel's network settings keep running", async () => {
+test("the agent's three monitors of the kernel's network settings keep running", async () => {
   const agesInSeconds = async (): Promise<readonly number[]> =>
     (await lab.on("n2", "ps -eo etimes,args")).match(/\d+(?= (nft|ip|ip -4) monitor)/g)?.map(Number) ?? [];
   const ages = await eventually("the monitors have run for 10 s", agesInSeconds, (all) => Math.max(...all) > 10);
-  expect(ages.filter((seconds) => seconds > 5)).toHaveLength(4);
+  expect(ages.filter((seconds) => seconds > 5)).toHaveLength(3);
 });
 
 test("the ingress of each node serves a large file, and the other node receives it through WireGuard", async () => {
