@@ -31,7 +31,8 @@ divide the command's extra time by that delay. Each command counts with its best
 whole number.
 Three services share one image of 500 MB, which Docker 28 builds. The classic store
 compresses all layers once, at the first edit. Only [an engine elsewhere](images.md#images-without-a-registry) needs
-\`docker save\`.`,
+\`docker save\`. The command has no terminal, so it ends only when davit has [watched the worker](scheduling.md#tasks)
+for 9 s.`,
   },
   {
     title: "Hosts and tasks",

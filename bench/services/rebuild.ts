@@ -1,5 +1,5 @@
-// Measures how long one edited line takes until it is live, for three services from one large image. The baseline is
-// Docker Compose on the developer's machine, plus one `docker save`.
+// Measures how long the deployment of one edited line takes, and when the site has the line, for three services from
+// one large image. The baseline is Docker Compose on the developer's machine, plus one `docker save`.
 
 import { randomFillSync } from "node:crypto";
 import type { Lab } from "#test/lab/harness/lab.ts";
@@ -9,6 +9,7 @@ import { openWorkstation, type Workstation } from "../harness/workstation.ts";
 const MAX_RATIO = 1.2;
 const FILE_COUNT = 5_000;
 const FILE_BYTES = 100_000;
+const POLL_MS = 100;
 const DAVIT = "davit deploy --build";
 /** With another path of the socket, davit saves the whole image, as it does with Docker Desktop. */
 const DAVIT_WITH_SAVE = `DOCKER_HOST=unix:///run/./docker.sock ${DAVIT}`;
@@ -28,6 +29,8 @@ const COMPOSE_FILE = `services:
     command: sleep 100000
     depends_on: { migrate: { condition: service_completed_successfully } }
 `;
+
+type Edit = { readonly commandMs: number; readonly servedMs: number };
 
 export async function measureRebuild(lab: Lab, runs: number): Promise<readonly Row[]> {
   await using workstation = await openWorkstation(lab);
@@ -51,34 +54,49 @@ async function switchToContainerd(lab: Lab, { host, time }: Workstation): Promis
 
 async function measureEdits(lab: Lab, workstation: Workstation, store: string, runs: number): Promise<readonly Row[]> {
   let edits = 0;
-  const editAndRun = async (command: string, host: string): Promise<number> => {
+  const editAndRun = async (command: string, host: string): Promise<Edit> => {
     const line = `edit ${++edits} with ${store}`;
     workstation.write("line.txt", line);
-    const elapsedMs = await workstation.time(command);
-    const served = await (await fetch(`http://${lab.ip(host)}:8080/line.txt`)).text();
+    const url = `http://${lab.ip(host)}:8080/line.txt`;
+    const ended = new AbortController();
+    const [commandMs, servedMs] = await Promise.all([
+      workstation.time(command).finally(() => ended.abort()),
+      timeUntilServed(url, line, ended.signal),
+    ]);
+    const served = await (await fetch(url)).text();
     if (served !== line) throw new Error(`after ${command}, the site has '${served}' instead of '${line}'`);
-    return elapsedMs;
+    return { commandMs, servedMs };
   };
   await editAndRun(COMPOSE, workstation.host);
   await editAndRun(DAVIT, "n1");
-  const [ours, withSave, compose, save]: [number[], number[], number[], number[]] = [[], [], [], []];
+  const [ours, withSave, compose, save]: [Edit[], Edit[], number[], number[]] = [[], [], [], []];
   for (let run = 0; run < runs; run++) {
-    compose.push(await editAndRun(COMPOSE, workstation.host));
+    compose.push((await editAndRun(COMPOSE, workstation.host)).commandMs);
     save.push(await workstation.time("docker save notes-web >/dev/null"));
     ours.push(await editAndRun(DAVIT, "n1"));
     withSave.push(await editAndRun(DAVIT_WITH_SAVE, "n1"));
   }
-  const rowOf = (what: string, times: readonly number[]): Row => {
+  const rowOf = (what: string, measured: readonly Edit[]): Row => {
+    const times = measured.map(({ commandMs }) => commandMs);
+    const served = seconds(median(measured.map(({ servedMs }) => servedMs)));
     const ratio = median(times) / (median(compose) + median(save));
     return {
       what,
-      davit: `${formatWithRange(times)} (× ${ratio.toFixed(2)})`,
+      davit: `${formatWithRange(times)} (× ${ratio.toFixed(2)}); the site has it after ${served}`,
       floor: `Compose ${seconds(median(compose))}, docker save ${seconds(median(save))}`,
       target: `≤ ${MAX_RATIO} × both`,
       holds: ratio <= MAX_RATIO,
     };
   };
-  return [rowOf(`an edited line is live, ${store}`, ours), rowOf("the same through docker save", withSave)];
+  return [rowOf(`deploy an edited line, ${store}`, ours), rowOf("the same through docker save", withSave)];
+}
+
+/** Ends at the latest with the signal. A request fails while the site is not there yet, and is then repeated. */
+async function timeUntilServed(url: string, line: string, signal: AbortSignal): Promise<number> {
+  const startMs = performance.now();
+  const read = async (): Promise<string> => (await fetch(url, { signal, keepalive: false })).text();
+  while (!signal.aborted && (await read().catch(() => undefined)) !== line) await Bun.sleep(POLL_MS);
+  return performance.now() - startMs;
 }
 
 /** Half of each library is random, so that the image compresses about as well as real ones. */
