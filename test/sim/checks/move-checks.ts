@@ -195,7 +195,7 @@ export class MoveChecks extends BaseObserver {
     // The service has started before, although its tasks may since have been removed with their node.
     if (this.#begun.has(service.id)) return;
     this.#begun.add(service.id);
-    // A global service that had no eligible node has waited at its deployment. Its first task is an added one.
+    // A stable version has waited at its deployment, even if it had no task then, like a global service without a node.
     if (state.serviceVersion.get(versionKey(service.id, service.version))?.stable === true) return;
     for (const { service: name, condition, required } of specOf(state, service.id, service.version)?.dependsOn ?? []) {
       const other = [...state.service.values()].find((one) => one.name === name);
