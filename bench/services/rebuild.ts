@@ -2,6 +2,7 @@
 // one large image. The baseline is Docker Compose on the developer's machine, plus one `docker save`.
 
 import { randomFillSync } from "node:crypto";
+import { waitUntil } from "#test/lab/harness/cluster.ts";
 import type { Lab } from "#test/lab/harness/lab.ts";
 import { formatWithRange, median, type Row, seconds } from "../harness/statistics.ts";
 import { openWorkstation, type Workstation } from "../harness/workstation.ts";
@@ -92,11 +93,10 @@ async function measureEdits(lab: Lab, workstation: Workstation, store: string, r
 }
 
 /** Ends at the latest with the signal. A request fails while the site is not there yet, and is then repeated. */
-async function timeUntilServed(url: string, line: string, signal: AbortSignal): Promise<number> {
-  const startMs = performance.now();
+function timeUntilServed(url: string, line: string, signal: AbortSignal): Promise<number> {
   const read = async (): Promise<string> => (await fetch(url, { signal, keepalive: false })).text();
-  while (!signal.aborted && (await read().catch(() => undefined)) !== line) await Bun.sleep(POLL_MS);
-  return performance.now() - startMs;
+  const isOver = async (): Promise<boolean> => signal.aborted || (await read().catch(() => undefined)) === line;
+  return waitUntil(`the site has '${line}'`, Number.POSITIVE_INFINITY, isOver, POLL_MS);
 }
 
 /** Half of each library is random, so that the image compresses about as well as real ones. */
