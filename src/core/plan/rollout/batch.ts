@@ -3,6 +3,7 @@
 // stops. The plan respects the parallelism and keeps enough tasks healthy. Pure.
 
 import type { NodeId } from "../../base/ids.ts";
+import { awaitsStartOrder } from "../../facts/services/tasks.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import type { UpdatePolicy } from "../../model/services/update-policy.ts";
 import type { Allocation } from "../../place/place.ts";
@@ -247,10 +248,11 @@ export function slotProgress(rollout: Rollout, slots: readonly Slot[]): SlotProg
 }
 
 /**
- * Whether a replacement is being prepared in the slot. A prepared task from an earlier update counts as an old task.
+ * Whether a replacement is being prepared in the slot. That ends with the order to start it. A prepared task from an
+ * earlier update counts as an old task.
  */
 function isBeingPrepared({ active }: Slot): boolean {
-  const hasPreparedTask = active.some(({ record, isCurrent }) => isCurrent && record.isPrepareOnly === true);
+  const hasPreparedTask = active.some(({ record, isCurrent }) => isCurrent && awaitsStartOrder(record));
   return hasPreparedTask && active.some(({ isCurrent }) => !isCurrent);
 }
 

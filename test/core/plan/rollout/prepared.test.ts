@@ -210,6 +210,32 @@ describe("stop-first updates", () => {
     expect(world.plan()).toEqual([]);
   });
 
+  test("a replica whose new task is starting counts against the parallelism, even if it still has a completed old task", () => {
+    const world = new WorldModel();
+    for (const name of ["n1", "n2", "n3"]) world.node(name);
+    const restart = { ...template().restart, condition: "on-failure" };
+    world.deploy("web", three, template({ restart }));
+    world.run(12_000);
+    const [original] = world.running("web");
+    world.lose(original.nodeId);
+    world.run(5_000);
+    update(world, three);
+    world.planUntilIdle();
+    // The lost node's first report ends the replacement, so the task that was prepared for that one may start.
+    world.status(original.id, { state: "complete", exhausted: true, exitCode: 0 });
+    world.planUntilIdle();
+    world.reconnect(original.nodeId);
+    world.planUntilIdle();
+    world.stepAgents();
+    update(world, three, { order: "start-first" });
+    world.planUntilIdle();
+    const starting = prepared(world).filter(({ startsAfter }) => startsAfter !== undefined);
+    expect(starting.map(({ slot }) => slot)).toEqual([original.slot]);
+    expect(world.live("web").filter(({ specVersion, isPrepareOnly }) => specVersion > 1 && !isPrepareOnly)).toEqual([]);
+    world.run(30_000);
+    expect(versions(world).filter((version) => version > 1)).toHaveLength(3);
+  });
+
   test("in a stop-first update, the coordinator triggers the start of the new task if the old task is on another node", () => {
     const world = running(one);
     world.availability(world.running("web")[0]?.nodeId ?? expect.fail("no node"), "pause");
