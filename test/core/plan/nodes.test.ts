@@ -295,6 +295,33 @@ describe("a slot whose healthy task is on a draining node", () => {
     expect(world.plan()).toEqual([]);
   });
 
+  test("an updated task leaves a draining node during a failed update, even if the node of its replacement is drained too", () => {
+    const world = new WorldModel();
+    for (const name of ["n1", "n2"]) world.node(name);
+    world.availability(N2, "pause");
+    const two = { kind: "replicated", replicas: 2 } as const;
+    const update = { order: "start-first", failureAction: "pause" } as const;
+    world.deploy("web", two, template({ image: "v1" }), update);
+    world.run(12_000);
+    world.deploy("web", two, template({ image: "v2" }), { ...update, delayMs: 10_000 });
+    world.run(8_000);
+    world.broken.add("v2");
+    world.run(30_000);
+    expect(world.state.rollout.get("web")?.state).toBe("paused");
+    expect(world.running("web")).toContainEqual(expect.objectContaining({ specVersion: 2, slot: 1, nodeId: N1 }));
+    world.availability(N2, "active");
+    world.availability(N1, "drain");
+    world.planUntilIdle();
+    expect(world.live("web")).toContainEqual(expect.objectContaining({ specVersion: 1, slot: 1, nodeId: N2 }));
+    world.availability(N2, "drain");
+    world.run(60_000);
+    const firstReplica = () => world.running("web").filter(({ slot }) => slot === 1);
+    expect(firstReplica()).toEqual([]);
+    world.availability(N2, "active");
+    world.run(30_000);
+    expect(firstReplica()).toMatchObject([{ specVersion: 1, nodeId: N2 }]);
+  });
+
   test("a task on a draining node is stopped once its replacement has completed", () => {
     const world = running(template({ restart: UNTIL_DONE }));
     world.availability(N1, "drain");

@@ -69,9 +69,7 @@ export function resolveDuplicates(
     if (isSuperseded(task))
       builder.stopGracefully(task, `updated to version ${preferredTask?.record.specVersion}`, "update");
   const remainingTasks = reachableTasks.filter((task) => !isSuperseded(task));
-  const movingPair = replacementPairs(remainingTasks).find(
-    ({ original }) => reasonToMove(view, original) !== undefined,
-  );
+  const movingPair = findMovingPair(view, remainingTasks);
   if (movingPair !== undefined) {
     resolveForcedMove(builder, snapshot, movingPair);
     return;
@@ -116,6 +114,19 @@ function replacementPairs(tasks: readonly EvaluatedTask[]): readonly Replacement
     const original = tasks.find((task) => task.record.id === replacement.record.replaces);
     return original === undefined ? [] : [{ original, replacement }];
   });
+}
+
+/**
+ * Returns a task that must move, with its replacement. If that replacement was itself replaced and has ended, the next
+ * newer task that may stay on its node takes its place. `tasks` are ordered oldest first.
+ */
+function findMovingPair(view: ClusterView, tasks: readonly EvaluatedTask[]): ReplacementPair | undefined {
+  const mustMove = (task: EvaluatedTask): boolean => reasonToMove(view, task) !== undefined;
+  const directPair = replacementPairs(tasks).find(({ original }) => mustMove(original));
+  const original = tasks.find(mustMove);
+  if (directPair !== undefined || original === undefined) return directPair;
+  const replacement = tasks.slice(tasks.indexOf(original)).find((task) => !mustMove(task));
+  return replacement && { original, replacement };
 }
 
 /**
