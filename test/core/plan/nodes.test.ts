@@ -295,7 +295,7 @@ describe("a slot whose healthy task is on a draining node", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("an updated task leaves a draining node during a failed update, even if the node of its replacement is drained too", () => {
+  test("an updated task leaves a draining node during a failed update, even if its replacement was replaced while the node was lost", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2"]) world.node(name);
     world.availability(N2, "pause");
@@ -313,7 +313,10 @@ describe("a slot whose healthy task is on a draining node", () => {
     world.availability(N1, "drain");
     world.planUntilIdle();
     expect(world.live("web")).toContainEqual(expect.objectContaining({ specVersion: 1, slot: 1, nodeId: N2 }));
+    world.lose(N1);
     world.availability(N2, "drain");
+    world.run(10_000);
+    world.reconnect(N1);
     world.run(60_000);
     const firstReplica = () => world.running("web").filter(({ slot }) => slot === 1);
     expect(firstReplica()).toEqual([]);

@@ -7,7 +7,7 @@ import { asId } from "#core/base/ids.ts";
 import type { Task } from "#core/model/records.ts";
 import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
 import { endpointStatesOf } from "#core/routes/endpoint-state.ts";
-import { template, WorldModel } from "#test/fakes/world-model.ts";
+import { template, UNTIL_DONE, WorldModel } from "#test/fakes/world-model.ts";
 import { one, running, three, versions } from "./rollout-fixtures.ts";
 import { GREEN } from "./trial-fixtures.ts";
 
@@ -213,18 +213,18 @@ describe("stop-first updates", () => {
   test("a replica whose new task is starting counts against the parallelism, even if it still has a completed old task", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
-    const restart = { ...template().restart, condition: "on-failure" };
-    world.deploy("web", three, template({ restart }));
+    world.deploy("web", three, template({ restart: UNTIL_DONE }));
     world.run(12_000);
-    const [original] = world.running("web");
-    world.lose(original.nodeId);
+    const original = world.running("web")[0] ?? expect.fail("nothing runs");
+    const away = original.nodeId ?? expect.fail("it runs nowhere");
+    world.lose(away);
     world.run(5_000);
     update(world, three);
     world.planUntilIdle();
     // The lost node's first report ends the replacement, so the task that was prepared for that one may start.
     world.status(original.id, { state: "complete", exhausted: true, exitCode: 0 });
     world.planUntilIdle();
-    world.reconnect(original.nodeId);
+    world.reconnect(away);
     world.planUntilIdle();
     world.stepAgents();
     update(world, three, { order: "start-first" });
