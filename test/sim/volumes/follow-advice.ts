@@ -13,7 +13,7 @@ import type { Host } from "../world/host.ts";
 import type { DataOperator } from "./data-operator.ts";
 
 const COMMAND =
-  /davit (?:volume (promote|restore|use|forget|adopt|move) ([\w.-]*\w(?:(?: (?!n\d)\w[\w.-]*)+(?= --node| \())?)(?:(?: --node)? (n\d|NODE))?|node confirm-dead (\w+))/g;
+  /davit (?:volume (promote|restore|use|forget|adopt|move) ([\w.-]*\w(?:(?: (?!n\d|and then )\w[\w.-]*)+(?= --node| \())?)(?:(?: --node)? (n\d|NODE))?|node confirm-dead (\w+))/g;
 /** A command that davit has accepted this often has not helped, so the user goes on to the next one. */
 const MAX_REPEATS = 2;
 
