@@ -14,8 +14,9 @@ const COMMITS = {
   "0.3.0": "d7501e44",
   "0.4.0": "6bf10c2a",
   "0.5.0": "33ecc471",
+  "0.6.0": "129430a2",
 } as const;
-export const LAST_RELEASE = "0.5.0";
+export const LAST_RELEASE = "0.6.0";
 
 /** Returns the path of a release's binary. A variable such as OLD_DAVIT_0_2_0 can point to an existing binary. */
 export async function buildOldVersion(version: keyof typeof COMMITS): Promise<string> {
