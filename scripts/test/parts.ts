@@ -63,7 +63,7 @@ export const PARTS: readonly Part[] = [
   // These run whole commands, simulate whole clusters, try thousands of random inputs, or start other programs.
   unit(
     "slow-unit",
-    "test/{cli,coordinator,remedies,ssh,store}/**",
+    "test/{cli,coordinator,dangers,remedies,ssh,store}/**",
     "test/core/plan/random-worlds.*",
     "test/sim/*",
     "test/sim/pair/*",

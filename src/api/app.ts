@@ -6,7 +6,7 @@ import { OpenAPIHono } from "@hono/zod-openapi";
 import { scopesOfToken } from "#auth/roles.ts";
 import { UserTokenCache, invalidTokenError } from "#auth/user-tokens.ts";
 import { type Contract, ENDPOINTS } from "#contract/api.ts";
-import { BACKUP_FOLLOWED_HEADER, BACKUP_HEADER, PERSON_HEADER } from "#contract/base/constants.ts";
+import { BACKUP_FOLLOWED_HEADER, BACKUP_HEADER, CONSENT_HEADER, PERSON_HEADER } from "#contract/base/constants.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { findCluster } from "#core/model/world.ts";
 import packageJson from "../../package.json" with { type: "json" };
@@ -164,6 +164,7 @@ function addAuthAndLimits(app: OpenAPIHono<ApiEnv>, deps: ApiDependencies): void
         ...actor,
         ...backupChoiceOf(c),
         hasFollowedBackup: c.req.header(BACKUP_FOLLOWED_HEADER) === "true",
+        consent: c.req.header(CONSENT_HEADER)?.split(/\s*,\s*/),
       });
       await next();
     } finally {

@@ -3,6 +3,7 @@
 // load its schemas.
 
 import type { ResponseOf } from "#contract/api.ts";
+import { CONSENT_HEADER } from "#contract/base/constants.ts";
 import type { EventView, ProgressView } from "#contract/cluster/system.ts";
 import type { JoinProgress, JoinResult, NodeView } from "#contract/nodes/nodes.ts";
 import type { UpdateBackupView } from "#contract/services/data-rollbacks.ts";
@@ -93,10 +94,10 @@ export function createClient(target: ClientTarget | readonly ClientTarget[], opt
   const waits = { nowMs: () => performance.now(), pause, onWait: options.onWait };
   const only = transports.length === 1 ? transports[0] : undefined;
   const transport = withRateLimitWait(only ?? createFailoverTransport(transports, waits), waits);
-  const callRoute: CallRoute = (route, ...[input = {}, { ifMatch, backup } = {}]) => {
+  const callRoute: CallRoute = (route, ...[input = {}, { ifMatch, backup, consent } = {}]) => {
     const { body, ...rest } = input as Readonly<Record<string, unknown>> & Query;
     const [method = "", pattern = ""] = route.split(" ");
-    const headers = ifMatch === undefined ? {} : { "if-match": `"${ifMatch}"` };
+    const headers = { ...(ifMatch !== undefined && { "if-match": `"${ifMatch}"` }), ...consentHeader(consent) };
     const timeoutMs = TIMEOUT_MS_BY_ROUTE.get(route);
     const timeout = timeoutMs === undefined ? {} : { timeoutMs };
     const request = {
@@ -115,6 +116,10 @@ export function createClient(target: ClientTarget | readonly ClientTarget[], opt
     ...hostMethods(transport),
     ...containerMethods(transport),
   });
+}
+
+function consentHeader(ids: readonly string[] = []): Readonly<Record<string, string>> {
+  return ids.length === 0 ? {} : { [CONSENT_HEADER]: ids.join(",") };
 }
 
 function backupReaderOf(transport: Transport): (name: string) => Promise<UpdateBackupView> {
@@ -165,9 +170,10 @@ function hostMethods(transport: Transport) {
       const path = pathOf("/v1/nodes/{ref}/upgrade", { ref });
       return runHostOperation(transport, { method: "POST", path, body: request, signal }, onProgress);
     },
-    removeNode: async (ref, options, onProgress, signal) => {
+    removeNode: async (ref, { consent, ...options }, onProgress, signal) => {
       const path = pathOf("/v1/nodes/{ref}", { ref, ...options });
-      await runHostOperation(transport, { method: "DELETE", path, signal, timeoutMs: DELETION_TIMEOUT_MS }, onProgress);
+      const request = { path, signal, headers: consentHeader(consent), timeoutMs: DELETION_TIMEOUT_MS };
+      await runHostOperation(transport, { method: "DELETE", ...request }, onProgress);
     },
     addStandby: (body, onProgress) =>
       runHostOperation(transport, { method: "POST", path: "/v1/standby", body }, onProgress),
@@ -180,12 +186,12 @@ function containerMethods(transport: Transport) {
   return {
     exec: (ref, query) =>
       openExec(transport, pathOf("/v1/tasks/{ref}/exec", { ref, ...commandParameters(query) }), "exec"),
-    runOneOff: (ref, query, errorPrefix, { backup, sendTemplate } = {}) => {
-      let sentCount = 0;
+    runOneOff: (ref, query, errorPrefix, { backup, consent = [], sendTemplate } = {}) => {
+      let sentCount = consent.length;
       const send = async (headers: Readonly<Record<string, string>>): Promise<ExecStream> => {
         const renewed = sentCount++ > 0 && sendTemplate !== undefined ? { template: await sendTemplate() } : {};
         const path = pathOf("/v1/services/{ref}/run", { ref, ...commandParameters({ ...query, ...renewed }) });
-        return await openExec(transport, path, errorPrefix, { headers });
+        return await openExec(transport, path, errorPrefix, { headers: { ...headers, ...consentHeader(consent) } });
       };
       return sendAfterBackup(send, backupReaderOf(transport), backup);
     },

@@ -24,7 +24,6 @@ export type OneOffQuery = Omit<ExecQuery, "argv"> & {
    * The ID of a run template: a service definition that is used for this container instead of the deployed definition.
    */
   readonly template?: string;
-  readonly allowSharedDatabase?: boolean;
 };
 
 /** A command running in a task's container. */

@@ -43,6 +43,7 @@ export function errorFromResponse(status: number, body: string): DavitError {
 export function errorFromProblem(problem: Problem): DavitError {
   return new DavitError(problem.code, problem.detail, {
     kind: problem.kind,
+    dangers: problem.dangers,
     ...hintOf(problem),
     ...(problem.errors === undefined ? {} : { details: problem.errors.map(detailOf) }),
   });

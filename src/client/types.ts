@@ -21,11 +21,14 @@ export type IfMatch = { readonly ifMatch?: number };
 /** For a change that needs a backup of its stack first. By default the call waits for that, for up to two minutes. */
 export type BackupOption = { readonly backup?: BackupWatcher | "skip" };
 
+/** The IDs of the dangers to which the request agrees. */
+export type ConsentOption = { readonly consent?: readonly string[] };
+
 /** `input` is optional if the route has no required input. */
 type Arguments<R extends JsonRoute> =
   Readonly<Record<never, never>> extends RouteInput<R>
-    ? [input?: RouteInput<R>, options?: IfMatch & BackupOption]
-    : [input: RouteInput<R>, options?: IfMatch & BackupOption];
+    ? [input?: RouteInput<R>, options?: IfMatch & BackupOption & ConsentOption]
+    : [input: RouteInput<R>, options?: IfMatch & BackupOption & ConsentOption];
 
 /**
  * Calls an endpoint by its route: `client("GET /v1/services/{ref}", { ref: "shop_web" })`. A failed call rejects with
@@ -49,7 +52,7 @@ export interface DavitClient extends CallRoute {
   ): Promise<NodeView>;
   removeNode(
     ref: string,
-    options: { readonly force?: boolean; readonly volumes?: boolean; readonly accept?: AcceptedRisk },
+    options: ConsentOption & { readonly force?: boolean; readonly volumes?: boolean; readonly accept?: AcceptedRisk },
     onProgress: (progress: JoinProgress) => void,
     signal?: AbortSignal,
   ): Promise<void>;
@@ -95,13 +98,13 @@ export interface DavitClient extends CallRoute {
   exec(ref: string, query: ExecQuery): Promise<ExecStream>;
   /**
    * Runs a one-off container of a service. The messages of the stream's errors start with `errorPrefix`. A request uses
-   * its template up, so one that is repeated after a backup gets another from `sendTemplate`.
+   * its template up, so one that is repeated after a backup or with consent gets another from `sendTemplate`.
    */
   runOneOff(
     ref: string,
     query: OneOffQuery,
     errorPrefix: string,
-    options?: BackupOption & { readonly sendTemplate?: (() => Promise<string>) | undefined },
+    options?: BackupOption & ConsentOption & { readonly sendTemplate?: (() => Promise<string>) | undefined },
   ): Promise<ExecStream>;
   /** Streams a tar archive from a path in a task's container, or into a directory there. */
   copyFiles(

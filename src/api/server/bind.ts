@@ -15,6 +15,7 @@ import { otherStackError } from "#core/model/services/stack-name.ts";
 import type { MutationResult } from "../backend/backend.ts";
 import { confinedRefusalOf, type Refusal } from "./confined-endpoints.ts";
 import type { Actor, ApiContext, ApiEnv } from "./context.ts";
+import { withConsent } from "./dangers.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { problemResponse } from "./errors.ts";
 import { openapiRoute } from "./openapi.ts";
@@ -227,7 +228,7 @@ function auditAndCreateForbiddenError(
   );
 }
 
-/** Runs a command through the coordinator's commit queue and adds an entry to the audit log. */
+/** Runs a command through the coordinator's commit queue, unless a danger lacks consent, and audits it. */
 export function mutate<Result>(
   deps: ApiDependencies,
   actor: Actor,
@@ -235,7 +236,7 @@ export function mutate<Result>(
   command: Command<Result>,
   subject?: string,
 ): Promise<MutationResult<Result>> {
-  const recorded = recordDeployments(guardDataRollbacks(command));
+  const recorded = withConsent(deps.backend, actor, recordDeployments(guardDataRollbacks(command)));
   const withPerson: Command<Result> = (state, context) => recorded(state, { ...context, person: actor.person });
   return commitAfterBackups(deps, actor, withAudit(actor.name, action, withPerson, subject));
 }

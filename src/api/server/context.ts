@@ -18,6 +18,8 @@ export type Actor = {
   /** What the request wants if it needs a backup first: none, or a refusal while that runs. By default it waits. */
   readonly backup?: "skip" | "report" | undefined;
   readonly hasFollowedBackup?: boolean;
+  /** The IDs of the dangers to which the request agrees. */
+  readonly consent?: readonly string[] | undefined;
   readonly scopes: readonly string[];
 };
 

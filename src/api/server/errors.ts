@@ -47,6 +47,7 @@ export function problemOf(error: DavitError, status: number = statusOf(error)): 
     ...(error.kind === undefined ? {} : { kind: error.kind }),
     detail: error.message,
     ...(error.hint === undefined ? {} : withLegacyHint({ hint: error.hint })),
+    ...(error.dangers.length > 0 && { dangers: error.dangers.map(({ id = "", ...danger }) => ({ id, ...danger })) }),
     ...(error.details.length === 0 ? {} : { errors: error.details.map(withLegacyHint) }),
   };
 }

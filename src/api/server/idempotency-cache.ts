@@ -4,6 +4,7 @@
 // but not a restart of the coordinator.
 
 import { createHash } from "node:crypto";
+import type { Problem } from "#contract/base/problem.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { ApiContext } from "./context.ts";
 import { problemResponse } from "./errors.ts";
@@ -139,9 +140,14 @@ function keyConflictResponse(): Response {
   );
 }
 
-/** Returns the response in its cached form, or undefined for streams and transient failures, which are not cached. */
+/**
+ * Returns the response in its cached form. Streams and transient failures are not cached, and neither is a refusal for
+ * dangers, because the request is then repeated with consent.
+ */
 async function toCachedResponse(response: Response): Promise<CachedResponse | undefined> {
   const isStream = response.headers.get("content-type")?.startsWith("text/event-stream") === true;
   if (isStream || response.status >= 500 || response.status === 429) return undefined;
-  return { status: response.status, headers: [...response.headers], body: await response.clone().text() };
+  const body = await response.clone().text();
+  if (response.status === 409 && (JSON.parse(body) as Problem).dangers !== undefined) return undefined;
+  return { status: response.status, headers: [...response.headers], body };
 }

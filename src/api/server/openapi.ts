@@ -1,6 +1,7 @@
 // Generates the OpenAPI document from the same contract that validates requests.
 
 import { createRoute, type OpenAPIHono, z } from "@hono/zod-openapi";
+import { CONSENT_HEADER } from "#contract/base/constants.ts";
 import type { Access, AnyEndpoint, ResponseFormat } from "#contract/base/endpoint.ts";
 import { problemSchema } from "#contract/base/problem.ts";
 import type { ApiEnv } from "./context.ts";
@@ -67,6 +68,7 @@ export function openapiRoute(name: string, endpoint: AnyEndpoint): ReturnType<ty
     ...((method === "POST" || method === "PUT") && requestFormat === undefined
       ? { "idempotency-key": z.string().optional() }
       : {}),
+    ...(method !== "GET" && { [CONSENT_HEADER]: z.string().optional() }),
     ...(ifMatch ? { "if-match": z.string().optional() } : {}),
   };
   const contentType = responseFormat === undefined ? "application/json" : CONTENT_TYPES[responseFormat];

@@ -1,12 +1,15 @@
 // Formats errors as text or JSON. The text has the message, one line for each detail, and a hint. Pure.
 
+import { dangersOf } from "#core/base/dangers.ts";
 import { DavitError, type ErrorDetail, reasonOf, withLegacyHint } from "#core/base/errors.ts";
 import { sanitize, toSafeJson } from "../base/sanitize.ts";
 import { wrapLines } from "../base/wrap.ts";
 
 /** Returns the text for standard error, without a trailing line break. */
 export function renderError(error: unknown, withStack: boolean, columns?: number): string {
-  const lines = [`davit: ${sanitize(reasonOf(error))}`];
+  const dangers = dangersOf(error).map(({ message, hint }) => renderDetail({ message: `${message}\nhint: ${hint}` }));
+  const summary = `nothing was changed, because of ${dangers.length === 1 ? "this danger" : "these dangers"}:`;
+  const lines = [`davit: ${dangers.length === 0 ? sanitize(reasonOf(error)) : summary}`, ...dangers];
   if (error instanceof DavitError) {
     if (!hasRedundantDetail(error)) lines.push(...error.details.map(renderDetail));
     if (error.hint !== undefined) lines.push(`  hint: ${error.hint}`);
@@ -41,6 +44,7 @@ export function renderErrorAsJson(error: unknown): string {
           message: error.message,
           hint: error.hint,
           details: error.details.map(withLegacyHint),
+          ...(error.dangers.length > 0 && { dangers: error.dangers }),
         })
       : { code: "internal", message: reasonOf(error), details: [] };
   return toSafeJson({ error: data }, 2);

@@ -77,6 +77,8 @@ export type RolloutState = (typeof ROLLOUT_STATES)[number];
  * kind. Kinds are part of the public API, like error codes.
  */
 export type ErrorKind =
+  /** A refusal for dangers has the kind of the first one. */
+  | DangerKind
   | "host_key_unknown"
   | "host_key_changed"
   | "host_unreachable"
@@ -93,8 +95,6 @@ export type ErrorKind =
   | "no_space_for_both"
   /** No other node can take a volume and run its services. */
   | "no_suitable_node"
-  /** A replica or a one-off container would be a second server on the directory of a database. */
-  | "shared_database"
   /** The stack is being backed up before its update. The first detail names it. */
   | "backup_pending"
   /** A backup was refused, because a new or empty volume could displace earlier backups. */
@@ -202,3 +202,11 @@ export const BACKUP_HEADER = "davit-backup";
 
 /** Present if the request is repeated after its backup. Any other request does not use a backup that has ended. */
 export const BACKUP_FOLLOWED_HEADER = "davit-backup-followed";
+
+/** The IDs of the dangers to which a request agrees, separated by commas. */
+export const CONSENT_HEADER = "davit-consent";
+
+/** The kinds of harm that a command may do although its words do not name it. They are part of the public interface. */
+export type DangerKind =
+  /** A replica or a one-off container would be a second server on the directory of a database. */
+  "shared_database";

@@ -2,11 +2,27 @@
 // of `hint` and is still sent for clients that read it.
 
 import { z } from "@hono/zod-openapi";
-import type { ErrorCode, ErrorKind } from "./constants.ts";
+import type { DangerKind, ErrorCode, ErrorKind } from "./constants.ts";
 import type { Infer } from "./infer.ts";
 import { optional, text, integer } from "./response-fields.ts";
 
 const kind = optional(z.string() as unknown as z.ZodType<ErrorKind>);
+
+/** Harm that a request would do, and that it does not name. */
+const dangerSchema = z
+  .object({
+    /** A request agrees to the danger by sending this in the header `davit-consent`. */
+    id: text,
+    kind: z.string() as unknown as z.ZodType<DangerKind>,
+    subject: text,
+    message: text,
+    hint: text,
+  })
+  .openapi("Danger");
+export type DangerView = Infer<typeof dangerSchema>;
+
+/** The field `dangers` of a refusal or a dry run. Absent if there are none. */
+export const dangersField = optional(z.array(dangerSchema));
 
 export const problemSchema = z
   .object({
@@ -20,6 +36,7 @@ export const problemSchema = z
     detail: text,
     hint: optional(text),
     wayOut: optional(text),
+    dangers: dangersField,
     errors: optional(
       z.array(
         z.object({

@@ -3,6 +3,7 @@
 import { z } from "@hono/zod-openapi";
 import { endpoint, booleanParam } from "../base/endpoint.ts";
 import type { Infer } from "../base/infer.ts";
+import { dangersField } from "../base/problem.ts";
 import { optional, text, integer, timestamp } from "../base/response-fields.ts";
 import { stackInputsSchema, stackProjectSchema, stackSpecSchema, versionSourceSchema } from "./service-spec.ts";
 import { serviceSchema, sharedDatabaseParam } from "./services.ts";
@@ -56,6 +57,8 @@ const deploySchema = z
     dryRun: z.boolean(),
     steps: z.array(deployStepSchema),
     warnings: z.array(text),
+    /** For a dry run: what the request would need consent for. */
+    dangers: dangersField,
     /**
      * The stack's version counter, for use in If-Match. Absent if the stack does not exist. A dry run returns the
      * current value.

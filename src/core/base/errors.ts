@@ -3,6 +3,7 @@
 // never rename one.
 
 import type { ErrorCode, ErrorKind } from "#contract/base/constants.ts";
+import type { DangerView } from "#contract/base/problem.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 
 export type { ErrorCode, ErrorKind } from "#contract/base/constants.ts";
@@ -22,6 +23,15 @@ export type ErrorDetail = {
 };
 
 /**
+ * Harm that a command would do, and that its words do not name: data is lost or left behind, something that works stops
+ * working, or a secret leaves its place. It belongs to a change, never to a state.
+ *
+ * `message` says what would happen, and `hint` how to avoid it. Consent covers the kind, the subject and the message, so
+ * a message has nothing that changes by itself, such as an age. Only the coordinator's dangers have an `id`.
+ */
+export type Danger = Omit<DangerView, "id"> & { readonly id?: string };
+
+/**
  * An error that a user can act on. `message` has the form "verb object: reason", and the hint says what to do. `kind`
  * identifies a specific case within the broader `code`.
  */
@@ -31,6 +41,8 @@ export class DavitError extends Error {
   readonly kind: ErrorKind | undefined;
   readonly hint: string | undefined;
   readonly details: readonly ErrorDetail[];
+  /** Not empty if nothing was changed, because these dangers need consent. */
+  readonly dangers: readonly Danger[];
 
   constructor(
     code: ErrorCode,
@@ -39,6 +51,7 @@ export class DavitError extends Error {
       readonly kind?: ErrorKind | undefined;
       readonly hint?: string | undefined;
       readonly details?: readonly ErrorDetail[];
+      readonly dangers?: readonly Danger[] | undefined;
       readonly cause?: unknown;
     } = {},
   ) {
@@ -47,6 +60,7 @@ export class DavitError extends Error {
     this.kind = options.kind;
     this.hint = options.hint;
     this.details = options.details ?? [];
+    this.dangers = options.dangers ?? [];
   }
 }
 

@@ -127,7 +127,7 @@ function filterOf(change: (text: string) => string): TextFilter {
 export function filteredError(error: unknown, filter: TextFilter): unknown {
   // A refusal for a missing grant only repeats the stack's own settings.
   if (!(error instanceof DavitError) || error.code === "forbidden") return error;
-  const texts = { message: error.message, hint: error.hint, details: error.details };
+  const texts = { message: error.message, hint: error.hint, details: error.details, dangers: error.dangers };
   const filtered = filter(texts);
   if (deepEqual(texts, filtered)) return error;
   // The usual advice is to remove or stop what uses the object, which the token cannot do for another stack.

@@ -43,7 +43,7 @@ import {
 import { withImageDigests } from "../images/image-digests.ts";
 import { logStream } from "../logs/log-stream.ts";
 import { withCurrentListeners } from "./current-listeners.ts";
-import { checkSharedDatabases } from "./shared-databases.ts";
+import { withSharedDatabases } from "./shared-databases.ts";
 
 export function serviceHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return { ...readHandlers(deps), ...writeHandlers(deps), ...wholeSpecHandlers(deps) };
@@ -114,15 +114,15 @@ function writeHandlers(deps: ApiDependencies) {
       // commit, because the new replicas get their volumes right after the commit.
       const warnings = keptReplicaDataWarnings(state, specOf(state, findService(deps, ref)), body.replicas);
       const command = scaleService({ ref, ifMatch, replicas: body.replicas });
-      await checkSharedDatabases(deps.backend, command, query);
-      const { result } = await mutate(deps, actor, "service.scale", command);
+      const checked = await withSharedDatabases(deps.backend, command, query);
+      const { result } = await mutate(deps, actor, "service.scale", checked);
       return { ...toView(deps, result), ...(warnings.length > 0 && { warnings }) };
     },
     "POST /v1/services/{ref}/update": async ({ params, query, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.update", params.ref);
       const { command } = await withImageDigests(deps.backend, updateService({ ref, ifMatch, patch: body }));
-      await checkSharedDatabases(deps.backend, command, query);
-      return toView(deps, (await mutate(deps, actor, "service.update", command)).result);
+      const checked = await withSharedDatabases(deps.backend, command, query);
+      return toView(deps, (await mutate(deps, actor, "service.update", checked)).result);
     },
     "POST /v1/services/{ref}/rollback": async ({ params, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.rollback", params.ref);
@@ -177,8 +177,8 @@ function wholeSpecHandlers(deps: ApiDependencies) {
       spec.stack === undefined ? change : withLifetime({ name: spec.stack, volumes }, undefined, change);
     const command = await withCurrentListeners(deps.backend, [spec], withExpiry);
     const resolved = await withImageDigests(deps.backend, command, query.pull);
-    await checkSharedDatabases(deps.backend, resolved.command, query);
-    const { result } = await mutate(deps, actor, action, resolved.command, spec.name);
+    const checked = await withSharedDatabases(deps.backend, resolved.command, query);
+    const { result } = await mutate(deps, actor, action, checked, spec.name);
     const warnings = [...result.warnings, ...resolved.warnings];
     return { ...toView(deps, findService(deps, spec.name)), ...(warnings.length > 0 && { warnings }) };
   };

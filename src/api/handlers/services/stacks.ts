@@ -19,6 +19,7 @@ import type { RolloutState } from "#core/model/services/rollout.ts";
 import { hasAllBlobs } from "#images/config.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
+import { planOf } from "../../server/dangers.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { compareTasks, taskView } from "../../views/base/task-views.ts";
 import { toIsoTime } from "../../views/base/view-helpers.ts";
@@ -29,7 +30,7 @@ import { encryptSecrets } from "../access/secrets.ts";
 import { withImageDigests } from "../images/image-digests.ts";
 import { checkNotInUse, findExistingData, withExistingData } from "../volumes/existing-data.ts";
 import { withCurrentListeners } from "./current-listeners.ts";
-import { checkSharedDatabases } from "./shared-databases.ts";
+import { withSharedDatabases } from "./shared-databases.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -77,7 +78,7 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       requireStackAccess(deps, actor, "stack.remove", name);
       const input = { name, volumes: query.volumes ?? false, keptVolumes: query.keepVolumes?.split(",") ?? [] };
       const command = ifStackUnchanged(name, ifMatch, removeStack(input));
-      if (query.dryRun === true) return { ...backend.dryRun(command), revision: backend.revision(), dryRun: true };
+      if (query.dryRun === true) return { ...planOf(backend, command), revision: backend.revision(), dryRun: true };
       const { result, revision } = await mutate(deps, actor, "stack.remove", command, name);
       return { ...result, revision, dryRun: false };
     },
@@ -115,7 +116,7 @@ function deployHandler(
         existingData.map(({ volume }) => volume),
       ),
     );
-    const { command, warnings: imageWarnings } = await withImageDigests(
+    const { command: resolved, warnings: imageWarnings } = await withImageDigests(
       backend,
       await withCurrentListeners(
         backend,
@@ -125,10 +126,10 @@ function deployHandler(
       ),
       query.pull,
     );
-    await checkSharedDatabases(backend, command, query);
+    const command = await withSharedDatabases(backend, resolved, query);
     const warnings = [...imageWarnings, ...dataWarnings];
     if (isDryRun) {
-      const { index: _indexAfterDeploy, expiresAtMs, ...planned } = backend.dryRun(command);
+      const { index: _indexAfterDeploy, expiresAtMs, ...planned } = planOf(backend, command);
       return {
         ...planned,
         warnings: [...planned.warnings, ...warnings],

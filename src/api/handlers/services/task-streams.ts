@@ -12,13 +12,14 @@ import type { HostStreamExit } from "#core/protocol/agent-api.ts";
 import { encodeExecError, encodeExecFrame, EXEC_FRAME, type ExecFrame } from "#core/protocol/exec-frames.ts";
 import { type Handlers, requireStackAccess, writeAuditEntry } from "../../server/bind.ts";
 import type { Actor, ApiContext } from "../../server/context.ts";
+import { planOf, requireConsent } from "../../server/dangers.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { OneOffTemplates } from "../../server/one-off-templates.ts";
 import { taskView } from "../../views/base/task-views.ts";
 import { encryptSecrets } from "../access/secrets.ts";
 import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
 import { openOneOff } from "./one-off.ts";
-import { checkOneOffDatabases } from "./shared-databases.ts";
+import { withOneOffDatabases } from "./shared-databases.ts";
 import { serveSnapshotFiles } from "./snapshot-files.ts";
 
 export function taskStreamHandlers(deps: ApiDependencies): Handlers<typeof contract> {
@@ -95,8 +96,9 @@ function oneOffHandlers(deps: ApiDependencies) {
         tty: query.tty ?? false,
       };
       const create = template === undefined ? createOneOff(name, options) : createOneOffFromTemplate(template, options);
+      const checked = runsOwnCommand(options) ? await withOneOffDatabases(backend, create, query) : create;
       // After this refusal, the user may agree and send the same template again.
-      if (runsOwnCommand(options)) await checkOneOffDatabases(backend, create, query);
+      requireConsent(backend, actor, planOf(backend, checked).dangers ?? []);
       if (query.template !== undefined) templates.consume(query.template, ref);
       return await bridgeExec({ deps, actor, c, node: undefined }, () =>
         openOneOff(deps, actor, name, create, { cols, rows }),

@@ -14,6 +14,7 @@ import {
 } from "#core/model/functions/function.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { isFolder } from "#function-build/project.ts";
+import { YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { variadicRefArgument, createCompleter, singleRefArgument } from "../../base/refs.ts";
@@ -23,7 +24,7 @@ import { identifyProject } from "../../operations/load/identity.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags, readsHistory } from "../../operations/logs/flags.ts";
 import { type OpenLogStream, printLogs } from "../../operations/logs/print.ts";
 import { findRemovedLogTarget } from "../../operations/logs/removed.ts";
-import { unlessYes, YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
+import { unlessYes } from "../../operations/project/conflict.ts";
 import { listFunctions, findFunction, type FunctionView, servicesOf } from "../../operations/project/find-functions.ts";
 import { confirmDeployment } from "../../operations/project/other-project.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";

@@ -9,6 +9,7 @@ import { withBrackets } from "#core/base/ip-address.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { retainedDataNote } from "#core/commands/volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "#core/commands/warnings/shared-volumes.ts";
+import { Consent, YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import {
   ALWAYS_JSON_FLAG,
   type CliContext,
@@ -24,9 +25,7 @@ import { parseVariables } from "../../base/labels.ts";
 import { variadicRefArgument, completeServiceNames, completeScaleArguments } from "../../base/refs.ts";
 import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
 import { type RollbackFlags, rollBackService } from "../../operations/deploy/roll-back-service.ts";
-import { createDatabaseConsent } from "../../operations/deploy/shared-database.ts";
 import { backupOption, NO_BACKUP_FLAG, type NoBackupFlag } from "../../operations/deploy/update-backup.ts";
-import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
 import { findService, PROJECT_FLAGS, type ProjectFlags } from "../../operations/project/project.ts";
 import {
   variadicServiceArgument,
@@ -169,7 +168,7 @@ export const serviceScale = buildCommand<ScaleFlags, string[], CliContext>({
     flags: {
       ...WAIT_FLAGS,
       projectName: PROJECT_FLAGS.projectName,
-      yes: booleanFlag("add replicas even on the directory of a database server"),
+      yes: YES_FLAG,
     },
   },
   async func(flags, ...scaleArgs) {
@@ -187,9 +186,8 @@ export const serviceScale = buildCommand<ScaleFlags, string[], CliContext>({
     printTargetCluster(this);
     const services: AwaitedService[] = [];
     for (const { ref, replicas } of targets) {
-      const withConsent = createDatabaseConsent(this, flags.yes);
-      const service = await withConsent((consent) =>
-        client("POST /v1/services/{ref}/scale", { ref, body: { replicas }, ...consent }),
+      const service = await new Consent(this, flags).send((options) =>
+        client("POST /v1/services/{ref}/scale", { ref, body: { replicas } }, options),
       );
       printResult(this, `${service.name} is scaled to ${replicas}`);
       const { spec } = await client("GET /v1/services/{ref}", { ref: service.id });

@@ -6,9 +6,9 @@ import { type AddressInfo, createServer, type Server, type Socket } from "node:n
 import { buildCommand } from "@stricli/core";
 import type { ExecStream } from "#client/exec.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { variadicRefArgument } from "../../base/refs.ts";
-import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
 import { confirmFolderStack } from "../../operations/project/other-project.ts";
 import {
   findService,

@@ -4,14 +4,13 @@
 import { buildCommand } from "@stricli/core";
 import type { ExecQuery } from "#client/exec.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { Consent, YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import type { CliContext } from "../../base/context.ts";
 import { booleanFlag, repeatableFlag } from "../../base/flags.ts";
 import { parseVariables } from "../../base/labels.ts";
 import { variadicRefArgument } from "../../base/refs.ts";
-import { createDatabaseConsent } from "../../operations/deploy/shared-database.ts";
 import { backupOption, NO_BACKUP_FLAG, type NoBackupFlag } from "../../operations/deploy/update-backup.ts";
 import { COMPOSE_FLAGS } from "../../operations/load/compose-files.ts";
-import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
 import { confirmFolderStack } from "../../operations/project/other-project.ts";
 import {
   findService,
@@ -123,9 +122,9 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
     if (found === undefined) return;
     const { name: service, sendTemplate, ...source } = found;
     const client = await this.client();
-    const withConsent = createDatabaseConsent(this, flags.yes, "the container");
-    const stream = await withConsent((consent) =>
-      client.runOneOff(service, { ...query, ...source, ...consent }, `cannot run a container of ${service}`, {
+    const stream = await new Consent(this, flags).send((options) =>
+      client.runOneOff(service, { ...query, ...source }, `cannot run a container of ${service}`, {
+        ...options,
         ...backupOption(this, flags),
         sendTemplate,
       }),

@@ -5,6 +5,7 @@
 import { withSourceLocations } from "#compose/error-locations.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { normalizeImageName, shortReference } from "#core/model/services/image.ts";
+import type { YesFlag } from "../../base/consent.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { withOnlyServices } from "../../operations/deploy/deploy-arguments.ts";
 import { withoutAutomatic } from "../../operations/deploy/older-coordinator.ts";
@@ -18,7 +19,7 @@ import {
   hasComposeFile,
   readCompose,
 } from "../../operations/load/compose-files.ts";
-import { unlessYes, type YesFlag } from "../../operations/project/conflict.ts";
+import { unlessYes } from "../../operations/project/conflict.ts";
 import { confirmEnvFiles } from "../../operations/project/env-files.ts";
 import {
   findProject,

@@ -3,6 +3,7 @@
 import { buildCommand } from "@stricli/core";
 import { expectedTaskCount } from "#client/task-counts.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import {
   askYesNo,
   type CliContext,
@@ -20,7 +21,6 @@ import { completeStackNames, optionalRefArgument, singleRefArgument, variadicRef
 import { renderPlan } from "../../operations/deploy/render-plan.ts";
 import { returnToGoodDeployment } from "../../operations/deploy/roll-back-stack.ts";
 import { COMPOSE_FLAGS, type ComposeFlags, loadCompose, readCompose } from "../../operations/load/compose-files.ts";
-import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
 import { confirmFolderStack } from "../../operations/project/other-project.ts";
 import { PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, requireProject } from "../../operations/project/project.ts";
 import { waitForDeletions } from "../../operations/volumes/pending-deletions.ts";

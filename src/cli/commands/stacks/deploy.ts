@@ -5,6 +5,7 @@ import { profilesOf } from "#compose/profiles.ts";
 import { mapAt, get } from "#compose/tree/node.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
+import { YES_FLAG } from "../../base/consent.ts";
 import { type CliContext, JSON_FLAG, printInfo } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { variadicRefArgument } from "../../base/refs.ts";
@@ -29,7 +30,7 @@ import {
   createVolumeFinder,
   readCompose,
 } from "../../operations/load/compose-files.ts";
-import { unlessYes, YES_FLAG } from "../../operations/project/conflict.ts";
+import { unlessYes } from "../../operations/project/conflict.ts";
 import { confirmEnvFiles, envToRecord } from "../../operations/project/env-files.ts";
 import { confirmDeployment } from "../../operations/project/other-project.ts";
 import { completeProjectServiceNames } from "../../operations/project/project.ts";

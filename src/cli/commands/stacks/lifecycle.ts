@@ -4,10 +4,10 @@ import { buildCommand } from "@stricli/core";
 import type { ServiceView } from "#contract/services/services.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
+import { YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { isDetached } from "../../base/poll.ts";
-import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
 import { findServicesWithChangedConfigs, findUndeclaredVolumes } from "../../operations/project/file-differences.ts";
 import { confirmFolderStack } from "../../operations/project/other-project.ts";
 import {

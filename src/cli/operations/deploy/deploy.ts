@@ -7,11 +7,11 @@ import type { ServiceView } from "#contract/services/services.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { isJobMode, type StackSpec } from "#core/model/services/service-spec.ts";
+import { type YesFlag, Consent } from "../../base/consent.ts";
 import { type CliContext, printTargetCluster, printInfo, printResult, printJson } from "../../base/context.ts";
 import { isDetached } from "../../base/poll.ts";
 import type { ComposeFlags, ComposeResult } from "../load/compose-files.ts";
 import { readGitSource } from "../load/git-source.ts";
-import type { YesFlag } from "../project/conflict.ts";
 import { requireFunctionSupport } from "../project/find-functions.ts";
 import { servicesAfterChange } from "../wait/changed-services.ts";
 import {
@@ -27,7 +27,6 @@ import { lifetimeQuery } from "./preview.ts";
 import { printPorts } from "./print-ports.ts";
 import { renderPlan } from "./render-plan.ts";
 import { renderResult } from "./render-result.ts";
-import { createDatabaseConsent } from "./shared-database.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
 import { backupOption, type NoBackupFlag } from "./update-backup.ts";
 import { uploadFolders } from "./upload-folders.ts";
@@ -72,19 +71,20 @@ export async function deployStack(
     await (await import("./earlier-backups.ts")).confirmEarlierBackups(context, body, flags);
   const warnAboutVolumes = await createVolumeWarner(context, stack);
   const query = { name: stack.name, partial: isPartial, ...(flags.pull === true ? { pull: true } : {}), ...lifetime };
-  const withConsent = createDatabaseConsent(context, flags.yes === true || flags.dryRun);
+  const consent = new Consent(context, flags);
   const { plan, editedNames, checkEdits } = await sendStack(
     context,
     { ...loaded, stack: body },
     flags.dryRun,
     (request) =>
-      withConsent((consent) =>
-        client("PUT /v1/stacks/{name}", { ...query, ...request, ...consent }, backupOption(context, flags)),
+      consent.send((options) =>
+        client("PUT /v1/stacks/{name}", { ...query, ...request }, { ...options, ...backupOption(context, flags) }),
       ),
   ).catch((error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)));
   if (flags.json) printJson(context, plan);
   else printResult(context, renderPlan(plan));
   for (const warning of plan.warnings) printInfo(context, `warning: ${warning}`);
+  await consent.require(plan.dangers);
   await warnAboutVolumes(plan);
   if (flags.dryRun) return servicesBefore;
   // Also wait for the removal of services that are no longer in the file.

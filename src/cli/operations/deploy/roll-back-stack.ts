@@ -2,8 +2,8 @@
 
 import type { DeployView } from "#contract/services/stacks.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
+import type { YesFlag } from "../../base/consent.ts";
 import { askYesNo, type CliContext, printInfo, printResult, printTargetCluster } from "../../base/context.ts";
-import type { YesFlag } from "../project/conflict.ts";
 import { servicesAfterChange } from "../wait/changed-services.ts";
 import { type AwaitedService, type WaitFlags, waitUnlessDetached, withExpectedVersion } from "../wait/wait.ts";
 import { renderPlan } from "./render-plan.ts";

@@ -1,12 +1,9 @@
 // Reports that a command may not be meant for its stack: as a warning, a question or a refusal.
 
 import { DavitError } from "#core/base/errors.ts";
+import type { YesFlag } from "../../base/consent.ts";
 import { askYesNo, type CliContext, printInfo } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
-import { booleanFlag } from "../../base/flags.ts";
-
-export const YES_FLAG = booleanFlag("do not ask for confirmation");
-export type YesFlag = { readonly yes: boolean };
 
 export type Conflict = {
   readonly stack: string;

@@ -2,6 +2,7 @@
 // throws. It runs inside the commit queue, so it changes exactly the state that it checked.
 
 import type { StackInputs, VersionSource } from "#contract/services/service-spec.ts";
+import type { Danger } from "../../base/errors.ts";
 import type { IdSource, NodeId } from "../../base/ids.ts";
 import type { SecretSettings } from "../../model/access/secret.ts";
 import type { AuditDraft, Change, EventDraft, RecordKind, CurrentListener } from "../../model/records.ts";
@@ -95,6 +96,8 @@ export type CommandOutcome<Result> = {
   readonly events: readonly EventDraft[];
   readonly audit: readonly AuditDraft[];
   readonly result: Result;
+  /** The API commits the changes only with consent to these. Controllers ignore them. */
+  readonly dangers?: readonly Danger[];
   /** Set if the changes are those of a confined token, and have passed its checks. */
   readonly isConfined?: true;
   /** Set in the dry run that only collects image tags, before their digests are looked up. */
@@ -148,6 +151,17 @@ export function withAudit<Result>(
       message,
     });
     return { ...outcome, audit: [...outcome.audit, entry] };
+  };
+}
+
+/** Adds dangers to a command's outcome. `stateAfter` gives `find` the state after the changes. */
+export function withDangers<Result>(
+  command: Command<Result>,
+  find: (state: State, outcome: CommandOutcome<Result>) => readonly Danger[],
+): Command<Result> {
+  return (state, context) => {
+    const outcome = command(state, context);
+    return { ...outcome, dangers: [...(outcome.dangers ?? []), ...find(state, outcome)] };
   };
 }
 
