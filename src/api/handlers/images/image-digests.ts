@@ -31,12 +31,12 @@ type ResolvedCommand<Result> = { readonly command: Command<Result>; readonly war
 export async function withImageDigests<Result>(
   backend: Backend,
   command: Command<Result>,
-  pull = false,
+  { pull = false, isDeployment = false }: { readonly pull?: boolean | undefined; readonly isDeployment?: boolean } = {},
 ): Promise<ResolvedCommand<Result>> {
   const commandWith =
     (digestOf: DigestSource["digestOf"]): Command<Result> =>
     (state, context) =>
-      command(state, { ...context, digests: { pull, digestOf } });
+      command(state, { ...context, digests: { pull, isDeployment, digestOf } });
   const keyOf = ({ image, refresh }: DigestLookup): string => `${image} ${refresh}`;
   const lookups = new Map<string, DigestLookup>();
   // The tags for which a service already has a digest.
@@ -64,7 +64,8 @@ export async function withImageDigests<Result>(
         ? undefined
         : runningDigest(backend.world().state, lookup.image);
     if (fallback !== undefined) digests.set(keyOf(lookup), fallback);
-    if (pull || pinnedImages.has(lookup.image)) warnings.push(message);
+    if (pinnedImages.has(lookup.image)) warnings.push(`${message}; its services keep their present image`);
+    else if (lookup.refresh) warnings.push(message);
   };
   await Promise.all([...lookups.values()].map(resolve));
   return { command: commandWith((lookup) => digests.get(keyOf(lookup))), warnings: warnings.toSorted() };

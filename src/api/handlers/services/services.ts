@@ -176,7 +176,7 @@ function wholeSpecHandlers(deps: ApiDependencies) {
     const withExpiry =
       spec.stack === undefined ? change : withLifetime({ name: spec.stack, volumes }, undefined, change);
     const command = await withCurrentListeners(deps.backend, [spec], withExpiry);
-    const resolved = await withImageDigests(deps.backend, command, query.pull);
+    const resolved = await withImageDigests(deps.backend, command, { pull: query.pull });
     const checked = await withSharedDatabases(deps.backend, resolved.command, query);
     const { result } = await mutate(deps, actor, action, checked, spec.name);
     const warnings = [...result.warnings, ...resolved.warnings];

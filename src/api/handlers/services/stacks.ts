@@ -124,7 +124,7 @@ function deployHandler(
         withUpdateOrders(backend.world(), withExistingData(existingData, guardedDeploy)),
         isDryRun,
       ),
-      query.pull,
+      { pull: query.pull, isDeployment: true },
     );
     const command = await withSharedDatabases(backend, resolved, query);
     const warnings = [...imageWarnings, ...dataWarnings];

@@ -75,6 +75,8 @@ export type DigestLookup = { readonly image: string; readonly refresh: boolean }
 export type DigestSource = {
   /** True if the user asked for the newest image of every tag. */
   readonly pull: boolean;
+  /** True if a stack is deployed. `pull_policy: always` then applies to unchanged services too. */
+  readonly isDeployment?: boolean;
   /**
    * Returns the tag's digest, or undefined if the tag could not be resolved. `current` is the digest that the service
    * has now. The service keeps that digest if the result is undefined.

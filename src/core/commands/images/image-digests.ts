@@ -38,7 +38,8 @@ export function nextImageDigest(
   const keepsTasks =
     current !== undefined &&
     (hasSameTemplate(current, spec, context) || canResize(current.spec.template, spec.template));
-  const refresh = digests?.pull === true || (pullPolicy === "always" && (isRestart || !keepsTasks));
+  const policyApplies = isRestart || !keepsTasks || digests?.isDeployment === true;
+  const refresh = digests?.pull === true || (pullPolicy === "always" && policyApplies);
   if (!refresh && (keptDigest !== undefined || keepsTasks)) return keptDigest;
   return digests?.digestOf({ image, refresh }, keptDigest) ?? keptDigest;
 }

@@ -13,7 +13,7 @@ import { hasSameSpec } from "../../model/services/spec-hash.ts";
 import type { State } from "../../model/world.ts";
 import { canResize } from "../../plan/rollout/resize.ts";
 import { type CommandContext, standardEvent } from "../base/command.ts";
-import { describeDigestChange, shouldResolveTag, nextImageDigest, nextTemplateHash } from "../images/image-digests.ts";
+import { describeDigestChange, nextImageDigest, nextTemplateHash } from "../images/image-digests.ts";
 import { releaseAddress, needsVirtualAddress } from "../network/service-address.ts";
 import {
   describeModeChange,
@@ -51,9 +51,6 @@ export function deployService(deploy: DeployContext, spec: ServiceSpec, stackSer
     // The file asks for the version that davit has gone back to, so the failed update is no longer a problem.
     if (step.kind === "unchanged" && existing.isAutoRollback && state.rollout.get(existing.id)?.state === "rolled_back")
       addRollbackConfirmation(state, deploy.changeSet, existing);
-    const { image, pullPolicy } = spec.template.container;
-    if (pullPolicy === "always" && shouldResolveTag(spec) && deploy.context.digests?.pull !== true)
-      deploy.warnings.push(`${spec.name} is unchanged, so ${image} is not pulled; to look for a newer one, use --pull`);
   }
 }
 

@@ -69,12 +69,26 @@ test("all tasks of a service version use the same image digest until `deploy --p
   expect(images()).toEqual(twice("a"));
 });
 
-test("with pull_policy: always, deploying an unchanged file suggests --pull, and a restart or forced update resolves the image tag again", async () => {
+test("with pull_policy: always, an unchanged file gets the tag's new image, and scaling does not", async () => {
+  const { deploy, push, images, run, taskIds, backend } = await shop("pull_policy: always");
+  push("a");
+  await deploy();
+  const before = taskIds();
+  expect((await deploy()).output).toContain("nothing to change");
+  backend.registry = undefined;
+  expect(await deploy()).toMatchObject({ code: 0, output: expect.stringContaining("keep their present image") });
+  push("b");
+  await run("service", "update", "shop_web", "--replicas", "2", "--detach");
+  expect(taskIds()).toEqual(before);
+  expect((await deploy()).output).toContain(`${TAG}@aaaaaaaaaaaa → ${TAG}@bbbbbbbbbbbb`);
+  expect(images()).toEqual(twice("b"));
+});
+
+test("with pull_policy: always, a restart or forced update resolves the image tag again", async () => {
   const { deploy, push, images, run } = await shop("pull_policy: always");
   push("a");
   await deploy();
   push("b");
-  expect((await deploy()).output).toMatch(/nothing to change.*use --pull/s);
   await run("service", "restart", "shop_web", "--detach");
   expect(images()).toEqual(twice("b"));
   push("c");
@@ -104,12 +118,8 @@ test.each(["missing", "always"])(
     push("a");
     await deploy();
     push("b");
-    const { output } = await deploy("worker");
-    expect([output.includes("nothing to change"), output.match(/\w+(?= is unchanged)/g)]).toEqual([
-      true,
-      policy === "always" ? ["shop_worker"] : null,
-    ]);
-    expect((await deploy("--pull", "always", "worker")).output).toContain("shop: 1 change");
+    expect((await deploy("worker")).output).toContain(policy === "always" ? "shop: 1 change" : "nothing to change");
+    await deploy("--pull", "always", "worker");
     expect(images().toSorted()).toEqual([...twice("a"), `${TAG}@${digestOf("b")}`]);
   },
 );
