@@ -1,4 +1,4 @@
-// Tests the warnings about options of ingress routes.
+// Tests the warnings and errors about options of ingress routes.
 
 import { expect, test } from "vitest";
 import { load, warnings } from "./harness.ts";
@@ -14,8 +14,6 @@ const headers = (count: number, value: string) =>
   Object.fromEntries(Array.from({ length: count }, (_, index) => [`X-${index}`, value]));
 
 test.each([
-  ["an empty allow list", { allow: [] }, "everybody can reach this route"],
-  ["an allow key without a value", { allow: null }, "everybody can reach this route"],
   ["many response headers", { response_headers: headers(51, "a") }, "at most 100 headers"],
   ["long request headers", { request_headers: headers(8, "a".repeat(1_000)) }, "15 KiB"],
 ])("a route with %s loads with a warning", (_title, options, text) => {
@@ -28,4 +26,11 @@ test.each([
   ["many headers to remove", { response_headers: headers(60, "") }],
 ])("a route with %s loads without a warning", (_title, options) => {
   expect(warningsOf(options)).toEqual([]);
+});
+
+test.each([{ allow: [] }, { allow: null }, { users: [] }])("a route with %j is refused", (options) => {
+  const ingress = [{ host: "shop.example.org", port: 80, ...options }];
+  const loaded = load(JSON.stringify({ services: { web: { image: "nginx", "x-davit": { ingress } } } }));
+  expect(loaded.stack).toBeUndefined();
+  expect(loaded.problems).toMatchObject([{ message: expect.stringContaining("would admit everybody") }]);
 });

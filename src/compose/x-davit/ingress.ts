@@ -14,7 +14,7 @@ import {
   routeKey,
   tcpProblems,
 } from "#core/model/network/ingress.ts";
-import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { type KeyTable, rowsForChildKeys, keyRow } from "../values/key-row.ts";
 import type { ComposeReader } from "../values/reader.ts";
 
@@ -175,6 +175,7 @@ function readRoute(
   };
   for (const problem of [...optionsProblems(options), ...tcpProblems(spec)])
     reader.reportProblem(map.at, keyPath, problem);
+  refuseEmptyAccessLists(reader, map, keyPath);
   warnOfOptions(reader, map, keyPath, options);
   return spec;
 }
@@ -221,12 +222,23 @@ function readOptions(reader: ComposeReader, map: MapNode, keyPath: string): Ingr
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
 }
 
+/** A route without these keys admits everybody, which is the opposite of what an empty list says. */
+function refuseEmptyAccessLists(reader: ComposeReader, map: MapNode, keyPath: string): void {
+  for (const key of ["allow", "users"]) {
+    const node = get(map, key);
+    if (node !== undefined && (nonNull(node) === undefined || (node.kind === "list" && node.items.length === 0)))
+      reader.reportProblem(
+        node.at,
+        `${keyPath}.${key}`,
+        "is empty, which would admit everybody: list those who may reach this route, or remove the key",
+      );
+  }
+}
+
 /** Warns of options that are valid, but hardly do what the user wants. */
 function warnOfOptions(reader: ComposeReader, map: MapNode, keyPath: string, options: IngressOptions): void {
   const warn = (key: string, message: string): void =>
     reader.reportWarning(get(map, key)?.at ?? map.at, `${keyPath}.${key}`, message);
-  if (get(map, "allow") !== undefined && options.allow === undefined)
-    warn("allow", "has no addresses, so everybody can reach this route: list those who may, or remove the key");
   for (const [key, headers] of [
     ["request_headers", options.requestHeaders],
     ["response_headers", options.responseHeaders],
