@@ -31,7 +31,7 @@ test("viewers see the names of environment variables but not their values, even 
 
 /** Returns a stack that has `value` in every place that commonly holds a password. */
 function stackWith(value: string): StackSpec {
-  const page = serviceOf("shop", "page", { labels: { "traefik.basicauth.users": value, team: "web" } });
+  const page = serviceOf("shop", "page", { labels: { "backup.url": `postgres://ann:${value}@db` } });
   const config = { id: sha256(value), data: Buffer.from(value).toString("base64") };
   const container = {
     ...page.template.container,
@@ -72,7 +72,7 @@ test("viewers see no command arguments, header values or password hashes, and no
   }
   expect(shown.versions[0]?.templateHash).toMatch(/^[0-9a-f]{64}$/);
   expect(shown.spec).toMatchObject({
-    labels: { team: "web" },
+    labels: { "backup.url": "********" },
     ingress: [{ users: [{ name: "ann", hash: "********" }], requestHeaders: { "X-Key": "********" } }],
     template: { container: { entrypoint: ["sh", "********", "********"] } },
   });
@@ -95,4 +95,22 @@ test("viewers see the path of an HTTP health check, but not its query", async ()
   await deploy(client, stackOf("shop", [{ ...page, template: { ...page.template, health } }]));
   const shown = await (await clientOf("viewer"))("GET /v1/services/{ref}", { ref: "shop_page" });
   expect(shown.spec.template.health.probe).toMatchObject({ path: "/ok?********" });
+});
+
+test("viewers see the names of the labels of networks, configs and secrets, but not their values", async () => {
+  const { client, clientOf } = await serve();
+  const labels = { dsn: PLANTED };
+  await client("POST /v1/networks", { body: { name: "edge", labels } });
+  await client("PUT /v1/configs/{name}", { name: "site", body: { data: "YQ==", labels } });
+  await client("PUT /v1/secrets/{name}", { name: "key", body: { data: "YQ==", labels } });
+  const read = async (caller: typeof client) =>
+    [
+      ...(await caller("GET /v1/networks")),
+      ...(await caller("GET /v1/configs")),
+      ...(await caller("GET /v1/secrets")),
+      await caller("GET /v1/configs/{name}", { name: "site" }),
+      await caller("GET /v1/secrets/{name}", { name: "key" }),
+    ].map((view) => view.labels?.["dsn"]);
+  expect(await read(client)).toEqual(Array(5).fill(PLANTED));
+  expect(await read(await clientOf("viewer"))).toEqual(Array(5).fill("********"));
 });

@@ -17,24 +17,26 @@ import type { StackSpec } from "#core/model/services/service-spec.ts";
 import type { State } from "#core/model/world.ts";
 import type { Backend } from "../../backend/backend.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
+import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { toIsoTime } from "../../views/base/view-helpers.ts";
+import { readableLabels } from "../../views/services/redact.ts";
 
 export function secretHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
   const findSecret = (ref: string): Secret => findByNameOrId("secret", secretsWithRetained(backend.world().state), ref);
 
   return {
-    "GET /v1/secrets": () => {
+    "GET /v1/secrets": ({ actor }) => {
       const { state } = backend.world();
       return secretsWithRetained(state)
         .toSorted((a, b) => (a.name < b.name ? -1 : 1))
-        .map((secret) => secretView(state, secret));
+        .map((secret) => secretView(state, secret, actor));
     },
     // Scripts ask this before they create a secret, so a retained one does not exist here.
-    "GET /v1/secrets/{name}": ({ params }) => {
+    "GET /v1/secrets/{name}": ({ params, actor }) => {
       const { state } = backend.world();
-      return secretView(state, findByNameOrId("secret", state.secret.values(), params.name));
+      return secretView(state, findByNameOrId("secret", state.secret.values(), params.name), actor);
     },
     "PUT /v1/secrets/{name}": async ({ params: { name }, body, actor, ifMatch }) => {
       requireStackAccess(deps, actor, "secret.create", undefined);
@@ -43,7 +45,7 @@ export function secretHandlers(deps: ApiDependencies): Handlers<typeof contract>
       const putCommand = putSecret(toEncryptedSecret(backend, { ...secret, name }), replace);
       const command = ifUnchanged(`secret ${name}`, ifMatch, (state) => findSecretByName(state, name), putCommand);
       const { result } = await mutate(deps, actor, "secret.create", command);
-      return secretView(backend.world().state, result);
+      return secretView(backend.world().state, result, actor);
     },
     "POST /v1/stacks/{name}/secrets": async ({ params: { name: stack }, body, actor }) => {
       requireStackAccess(deps, actor, "secret.create", stack);
@@ -51,7 +53,7 @@ export function secretHandlers(deps: ApiDependencies): Handlers<typeof contract>
       throwIfInvalid(`create secret ${secret.name}`, validateValue(secret));
       const command = putSecret(toEncryptedSecret(backend, secret), replace, stack);
       const { result } = await mutate(deps, actor, "secret.create", command);
-      return secretView(backend.world().state, result);
+      return secretView(backend.world().state, result, actor);
     },
     "DELETE /v1/secrets/{name}": async ({ params, actor, ifMatch }) => {
       const { id, name, stack } = findSecret(params.name);
@@ -97,14 +99,14 @@ function toEncryptedSecret(
   return { name, ...optionalField("labels", labels), value };
 }
 
-function secretView(state: State, secret: Secret): SecretView {
+function secretView(state: State, secret: Secret, { scopes }: Actor): SecretView {
   const { id, name, stack, labels, createdAtMs, updatedAtMs, index } = secret;
   const volumes = volumesUsingSecret(state, name).map((volume) => volume.name);
   return {
     id,
     name,
     ...optionalField("stack", stack),
-    ...optionalField("labels", labels),
+    ...optionalField("labels", labels && readableLabels(labels, scopes, stack)),
     createdAt: toIsoTime(createdAtMs),
     updatedAt: toIsoTime(updatedAtMs),
     services: servicesUsingSecret(state, name).map((service) => service.name),

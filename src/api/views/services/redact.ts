@@ -2,6 +2,7 @@
 // visible. Hashes of hidden values are hashed again with a secret key, so that nobody can use them to test a guess.
 // Pure.
 
+import { isAllowed } from "#auth/roles.ts";
 import { REDACTED_ID_PREFIX } from "#contract/base/constants.ts";
 import type { ContainerSpec, Probe } from "#contract/services/container.ts";
 import type { ServiceDetailView } from "#contract/services/services.ts";
@@ -12,10 +13,6 @@ import type { Hook, Labels, ServiceSpec, TaskTemplate } from "#core/model/servic
 
 /** The placeholder for a redacted value. */
 export const REDACTED = "********";
-
-/** Proxies such as Traefik and Caddy read their users and headers from labels. */
-const CONFIDENTIAL_LABEL = /auth|header|passw|secret|token/i;
-const PASSWORD_HASH = /\$(?:apr1|argon2\w*|2[abxy]|[156y])\$|\{SHA\}/;
 
 /** Returns a digest that only this cluster can compute. Equal hashes get equal digests, so changes stay visible. */
 type KeyedHash = (hash: string) => string;
@@ -49,7 +46,7 @@ function redactSpec(spec: ServiceSpec, keyed: KeyedHash): ServiceSpec {
   return byFields(spec, {
     name: "shown",
     stack: "shown",
-    labels: redactLabels,
+    labels: redactValues,
     mode: "shown",
     job: "shown",
     dependsOn: "shown",
@@ -94,7 +91,7 @@ function redactContainer(container: ContainerSpec, keyed: KeyedHash): ContainerS
     command: (words) => (container.entrypoint === undefined ? redactArguments(words) : words.map(() => REDACTED)),
     env: redactValues,
     secretEnv: "shown",
-    labels: redactLabels,
+    labels: redactValues,
     mounts: (mounts) => mounts.map((mount) => redactMount(mount, keyed)),
     stopGraceMs: "shown",
     stopSignal: "shown",
@@ -171,12 +168,9 @@ function redactArguments(argv: readonly string[]): readonly string[] {
   );
 }
 
-function redactLabels(labels: Labels): Labels {
-  const isConfidential = (name: string, value: string): boolean =>
-    CONFIDENTIAL_LABEL.test(name) || PASSWORD_HASH.test(value);
-  return Object.fromEntries(
-    Object.entries(labels).map(([name, value]) => [name, isConfidential(name, value) ? REDACTED : value]),
-  );
+/** Returns the labels of a network, config or secret of `stack`, as a caller with these scopes may read them. */
+export function readableLabels(labels: Labels, scopes: readonly string[], stack: string | undefined): Labels {
+  return isAllowed(scopes, "api:deploy", stack) ? labels : redactValues(labels);
 }
 
 function redactValues(values: Labels): Labels {
