@@ -6,6 +6,7 @@ import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { FailureCause } from "#contract/services/services.ts";
 import type { Report } from "./due-reports.ts";
 import type { TrackedProblem } from "./tracked-problems.ts";
+import { withoutOutput } from "./without-output.ts";
 
 /**
  * The limit for title and text together, in UTF-8 bytes. Discord takes 2,000 characters, which is the smallest limit of
@@ -128,7 +129,7 @@ function describeReport(report: Report, maxBytes: number): string {
       : [
           reportHeadline(report),
           `Since: ${startTime}`,
-          ...(reason === "" ? [] : [`Reason: ${oneLine(reason, MAX_DETAIL_BYTES)}`]),
+          ...(reason === "" ? [] : [`Reason: ${oneLine(withoutOutput(reason), MAX_DETAIL_BYTES)}`]),
           `Remedy: ${oneLine(remedy, MAX_DETAIL_BYTES)}`,
           ...logsHint(trackedProblem),
           ...(kind === "flapping" ? [flappingNote(trackedProblem)] : []),
@@ -185,7 +186,8 @@ function headline({ subject, summary }: ClusterProblem): string {
 function problemUpdates({ kind: status, entry, consequences }: Report): readonly ProblemUpdate[] {
   const updateOf = ({ problem, startedAt }: TrackedProblem): ProblemUpdate => {
     const { id, kind, severity, subject, summary } = problem;
-    const [reason, remedy] = [oneLine(problem.reason, MAX_DETAIL_BYTES), oneLine(problem.remedy, MAX_DETAIL_BYTES)];
+    const reason = oneLine(withoutOutput(problem.reason), MAX_DETAIL_BYTES);
+    const remedy = oneLine(problem.remedy, MAX_DETAIL_BYTES);
     return { id, kind, severity, subject, summary, reason, remedy, status, startedAt };
   };
   return [updateOf(entry), ...consequences.map((other) => ({ ...updateOf(other), causedBy: entry.problem.id }))];
@@ -216,7 +218,7 @@ function oneLine(text: string, maxBytes: number): string {
   return `${line.slice(0, read)}…`;
 }
 
-/** A reason can quote the error of a user's command, and database tools print their connection strings. */
+/** A reason can quote the errors of Docker and restic, which may have the address of a registry or repository. */
 function maskPasswords(text: string): string {
   return text
     .replace(/(:\/\/[^\s:/@]*:)\S*@/g, "$1***@")
