@@ -1,10 +1,12 @@
 // Writes Kubernetes manifests to a directory, one file each. Files that were not written by an export are never
-// overwritten. Files of an earlier export that are no longer needed are reported but not deleted.
+// overwritten. Files of an earlier export that are no longer needed are reported but not deleted. Only their owner can
+// read the files, because they hold the values of variables.
 
-import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { readTextOrEmpty } from "#disk/read-file.ts";
+import { replaceFileSync } from "#disk/replace-file.ts";
 import type { Manifest, Note } from "#kubernetes/base/manifest.ts";
 import { HEADER_LINE, formatManifest, formatNotes } from "#kubernetes/print.ts";
 
@@ -36,7 +38,7 @@ export function writeManifests(
     const conflictingFiles = existingFiles.filter((file) => files.has(file) && !exportedFiles.includes(file));
     if (conflictingFiles.length > 0) throw conflictingFilesError(outputDir, conflictingFiles);
     mkdirSync(directory, { recursive: true });
-    for (const [file, content] of files) writeFileSync(join(directory, file), content);
+    for (const [file, content] of files) replaceFileSync(join(directory, file), content, { isSynced: false });
     return { staleFiles: exportedFiles.filter((file) => !files.has(file)).sort() };
   } catch (error) {
     if (error instanceof DavitError) throw error;

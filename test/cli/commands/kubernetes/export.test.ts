@@ -1,6 +1,6 @@
 // Tests the command davit export --kubernetes: its output, the files it writes, and the input it rejects.
 
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
@@ -117,6 +117,17 @@ describe("exported files", () => {
       /^# Made by davit .*\napiVersion: v1\n/,
     );
     expect((await run(folder, "--kubernetes", "-o", "out/k8s")).code).toBe(0);
+  });
+
+  test("only the owner can read exported files, also those that replace readable ones", async () => {
+    const folder = folderWith();
+    await run(folder, "--kubernetes", "-o", "out");
+    const paths = readdirSync(join(folder, "out")).map((name) => join(folder, "out", name));
+    const modes = () => new Set(paths.map((path) => statSync(path).mode & 0o777));
+    expect(modes()).toEqual(new Set([0o600]));
+    for (const path of paths) chmodSync(path, 0o644);
+    await run(folder, "--kubernetes", "-o", "out");
+    expect(modes()).toEqual(new Set([0o600]));
   });
 
   test("`export` warns about an obsolete file from an earlier export and does not delete it", async () => {
