@@ -304,10 +304,16 @@ function planAdoption(
     newId,
     hash: (text) => hasher.hash(text),
   });
-  return recordUnadoptedItems(state, reports, blockVolumesUntilReported(state, reports, adoption), {
-    ...(backup && { backupTime: backup.manifest.createdAt }),
-    ...(isTakeover && { isTakeover }),
-  });
+  return recordUnadoptedItems(
+    state,
+    reports,
+    blockVolumesUntilReported(state, reports, adoption),
+    {
+      ...(backup && { backupTime: backup.manifest.createdAt }),
+      ...(isTakeover && { isTakeover }),
+    },
+    clock.nowMs(),
+  );
 }
 
 /**

@@ -11,6 +11,7 @@ import type { JobView } from "#contract/services/jobs.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import type { VolumeDeletionView, VolumeView } from "#contract/volumes/volumes.ts";
+import { isActiveToken } from "../commands/access/tokens.ts";
 import type { RegistryLogin } from "../model/access/registry-login.ts";
 import type { Cluster, UserToken } from "../model/records.ts";
 import type { JobRun } from "../model/services/job.ts";
@@ -91,6 +92,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
       views.cluster ?? {},
       views.storage.hostName,
       views.serviceRecords.map(({ service }) => service.id),
+      views.tokens.filter((token) => isActiveToken(token, nowMs)),
     ),
     ...clusterBackupProblems(views.cluster ?? {}, views.storage.hostName, nowMs),
     ...(views.registryLogins ?? []).flatMap(registryProblems),

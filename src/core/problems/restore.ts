@@ -6,7 +6,7 @@ import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { ADD_AGAIN_WARNING, addAgainCommand } from "../facts/volumes/add-again.ts";
 import type { MissingItem, RestoreRecord } from "../model/cluster/restore.ts";
 import { functionStackName } from "../model/functions/function.ts";
-import type { Cluster } from "../model/records.ts";
+import type { Cluster, UserToken } from "../model/records.ts";
 import { shortReference } from "../model/services/image.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
@@ -25,6 +25,7 @@ export function restoreProblems(
   { restore, unreportedHosts = [] }: Pick<Cluster, "restore" | "unreportedHosts">,
   hostName: string,
   serviceIds: readonly string[],
+  validTokens: readonly UserToken[],
 ): readonly ClusterProblem[] {
   if (restore === undefined) return [];
   const coordinator = { id: "coordinator", name: hostName };
@@ -53,7 +54,7 @@ export function restoreProblems(
     createProblem(subjectOf("coordinator", coordinator), {
       kind: "coordinator_restored",
       severity: "warning",
-      reason: describeUndetectableChanges(restore),
+      reason: describeUndetectableChanges(restore, validTokens),
       ...summaryAndRemedyOf(restore),
     }),
   ];
@@ -85,11 +86,17 @@ function replacedCoordinatorGroups({ replacedCoordinator: name }: RestoreRecord)
 }
 
 /** Describes the changes made after the backup that cannot be detected from the nodes. */
-export function describeUndetectableChanges({ isTakeover, uncheckedServices, uncheckedNodes }: RestoreRecord): string {
+export function describeUndetectableChanges(restore: RestoreRecord, validTokens: readonly UserToken[]): string {
+  const { backupTime, isTakeover, uncheckedServices, uncheckedNodes } = restore;
+  const tokenNotes = describeTokensToCheck(validTokens, backupTime === undefined ? undefined : Date.parse(backupTime));
   if (isTakeover === true)
-    return "if the other coordinator had been working alone, this one lacks the changes of that time. A token that was revoked then is valid again";
+    return [
+      "if the other coordinator had been working alone, this one lacks the changes of that time",
+      ...tokenNotes,
+    ].join(". ");
   return [
-    "davit cannot know of later changes to tokens (a revoked token is valid again), grants, limits, certificates, registry logins, notifications and the settings of nodes, nor of secrets and pushed images that no node has",
+    "davit cannot know of later changes to tokens, grants, limits, certificates, registry logins, notifications and the settings of nodes, nor of secrets and pushed images that no node has",
+    ...tokenNotes,
     ...(uncheckedServices.length === 0
       ? []
       : [
@@ -99,6 +106,18 @@ export function describeUndetectableChanges({ isTakeover, uncheckedServices, unc
       ? []
       : [`These nodes did not list their images: ${formatNameList(uncheckedNodes)}`]),
   ].join(". ");
+}
+
+/** Names all of them, because the one that is left out could be the stolen one. */
+export function describeTokensToCheck(validTokens: readonly UserToken[], backupAtMs = Infinity): readonly string[] {
+  const names = validTokens
+    .filter(({ createdAtMs }) => createdAtMs <= backupAtMs)
+    .map(({ name }) => name)
+    .sort();
+  if (names.length === 0) return [];
+  return [
+    `These tokens are valid, even if you have revoked them since: ${names.join(", ")}. Revoke those again with davit token revoke NAME`,
+  ];
 }
 
 function formatNameList(names: readonly string[]): string {

@@ -3,6 +3,7 @@
 
 import { canonicalJson } from "../base/canonical.ts";
 import { findSecretByName } from "../commands/access/secret-values.ts";
+import { isActiveToken } from "../commands/access/tokens.ts";
 import { hasConfinedWriter } from "../facts/access/confined-stacks.ts";
 import { DASHBOARD_SERVICE_ID } from "../facts/access/dashboard.ts";
 import { itemsMissingAfterRestore } from "../facts/cluster/missing-items.ts";
@@ -35,6 +36,7 @@ export function recordUnadoptedItems(
   reports: NodeReports,
   adoption: Adoption,
   source: Pick<RestoreRecord, "backupTime" | "isTakeover">,
+  nowMs: number,
 ): Adoption {
   const state = copyState(backup);
   applyChanges(state, adoption.changes);
@@ -72,7 +74,10 @@ export function recordUnadoptedItems(
       ...groupMissing(restore.missing).map(
         ({ title, reason, remedy }) => `the state lacks ${title}: ${reason}. ${remedy}`,
       ),
-      describeUndetectableChanges(restore),
+      describeUndetectableChanges(
+        restore,
+        [...state.userToken.values()].filter((token) => isActiveToken(token, nowMs)),
+      ),
     ],
   };
 }

@@ -85,7 +85,7 @@ describe("services after a restore", () => {
     const { world } = restore(now, copyState(now.state), ["n3"]);
     expect(problemsOf(world)).toMatchObject([{ kind: "coordinator_restored" }]);
     expect(problemsOf(world)[0]?.reason).toMatch(
-      /revoked token .* outdated: shop_api, shop_report, shop_seed\. These nodes did not list their images: n3$/,
+      /changes to tokens, .* outdated: shop_api, shop_report, shop_seed\. These nodes did not list their images: n3$/,
     );
   });
 
@@ -488,4 +488,19 @@ describe("secrets after a restore", () => {
     apply(world, deployment);
     expect(lacking(world)).toEqual([]);
   });
+});
+
+test("the restore and the status name the tokens that may have been revoked after the backup", () => {
+  const world = modelOf(1);
+  const add = ({ state }: WorldModel, name: string, fields: object = {}) =>
+    state.userToken.set(name, { id: name, name, createdAtMs: 0, expiresAtMs: Infinity, ...fields } as never);
+  for (const name of ["ci", "ann"]) add(world, name);
+  add(world, "revoked", { revokedAtMs: 1 });
+  add(world, "expired", { expiresAtMs: world.nowMs });
+  const { world: restored, notes } = restore(world, copyState(world.state));
+  expect(notes.join()).toContain("revoked them since: ann, ci. Revoke those again with davit token revoke NAME");
+  restored.state.userToken.delete("revoked");
+  restored.state.userToken.delete("expired");
+  add(restored, "new", { createdAtMs: Date.parse("2026-02-01") });
+  expect(problemsOf(restored).at(-1)?.reason).toContain("revoked them since: ann, ci. ");
 });

@@ -126,7 +126,7 @@ export function restore(
   return startedWith(
     now,
     backup,
-    recordUnadoptedItems(backup, reports, adoption, { backupTime: "2026-01-31T00:00:00Z" }),
+    recordUnadoptedItems(backup, reports, adoption, { backupTime: "2026-01-31T00:00:00Z" }, now.nowMs),
   );
 }
 
@@ -141,7 +141,7 @@ export function publishing(
 }
 
 export function problemsOf({ state }: WorldModel): ReturnType<typeof restoreProblems> {
-  return restoreProblems(clusterRecordOf(state), "n1", [...state.service.keys()]);
+  return restoreProblems(clusterRecordOf(state), "n1", [...state.service.keys()], [...state.userToken.values()]);
 }
 
 export function lacking(world: WorldModel): readonly string[] {

@@ -6,6 +6,7 @@ import { entriesOf, findSaved, knownDataOf } from "../../backups/cluster/entries
 import { LEFT_OUT } from "../../backups/cluster/left-out.ts";
 import { byName } from "../../base/compare.ts";
 import { DavitError, reasonOf } from "../../base/errors.ts";
+import { isActiveToken } from "../../commands/access/tokens.ts";
 import { versionsForNewTasks } from "../../commands/backups/cluster/plan-run.ts";
 import { ChangeSet } from "../../commands/base/change-set.ts";
 import { type Command, type CommandContext, eventOf, outcomeOf } from "../../commands/base/command.ts";
@@ -21,6 +22,7 @@ import { stateAfter } from "../../model/draft-state.ts";
 import type { Change } from "../../model/records.ts";
 import { blobsOf, shortReference, totalBytes } from "../../model/services/image.ts";
 import { type State, versionKey } from "../../model/world.ts";
+import { describeTokensToCheck } from "../../problems/restore.ts";
 import { forgetOldHosts, withoutOldHosts } from "./old-hosts.ts";
 
 export function prepareRebuild(backupAtMs: number): Command<Rebuild> {
@@ -39,6 +41,7 @@ export function prepareRebuild(backupAtMs: number): Command<Rebuild> {
       ...stackNotes(backup),
       ...emptyDataNotes(data),
       ...edgeNotes(state),
+      ...describeTokensToCheck([...state.userToken.values()].filter((token) => isActiveToken(token, context.nowMs))),
     ];
     const rebuild: Rebuild = { backupAtMs, isRehearsal: true, oldNodes: oldNodesOf(state, items), items, notes };
     const { run, nextRun: _nextRun, ...settings } = backup;
