@@ -97,17 +97,9 @@ export function withoutSecrets(files: CollectedFiles, request: FileRequest): Col
   };
 }
 
-/**
- * Naming a folder asks for its keys too, unless they would be public or it is the whole project. A function of an
- * earlier release must keep its files.
- */
-function isRequested(
-  source: string,
-  target: string,
-  { assets }: CollectedFiles,
-  { paths, omitsIgnored = "none" }: FileRequest,
-): boolean {
-  const foldersCount = omitsIgnored !== "none" && (assets === undefined || !folderContains(assets, target));
+/** Naming a folder asks for its keys too, unless they would be public or it is the whole project. */
+function isRequested(source: string, target: string, { assets }: CollectedFiles, { paths }: FileRequest): boolean {
+  const foldersCount = assets === undefined || !folderContains(assets, target);
   return paths
     .map((path) => realpathSync(path))
     .some(

@@ -23,17 +23,14 @@ type IgnoredFile = { readonly entry: LocalEntry; readonly source: string; readon
 export function withoutIgnored(root: string, files: CollectedFiles, request: FileRequest): CollectedFiles {
   const ignored = findIgnored(root, files, request);
   if (ignored.length === 0) return files;
-  const { omitsIgnored = "none" } = request;
   const mayLeak = createLeakCheck(root, files);
-  const { omitted = [], sent = [] } = Object.groupBy(ignored, (file) =>
-    omitsIgnored === "unused" || (omitsIgnored === "public" && mayLeak(file)) ? "omitted" : "sent",
-  );
+  const { omitted = [], sent = [] } = Object.groupBy(ignored, (file) => (mayLeak(file) ? "omitted" : "sent"));
   const namesOf = (list: readonly IgnoredFile[]): string =>
     formatPathList([...new Set(list.map(({ part }) => relative(root, part)))]);
   const warnings = new Set(files.warnings);
   if (sent.length > 0)
     warnings.add(
-      `files that Git ignores are sent${sent.some(mayLeak) ? ", and may be public" : ""}: ${namesOf(sent)}. Move them out of the project, or name them with --files`,
+      `files that Git ignores are sent: ${namesOf(sent)}. Move them out of the project, or name them with --files`,
     );
   if (omitted.length > 0)
     warnings.add(

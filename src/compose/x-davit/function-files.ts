@@ -5,7 +5,7 @@
 import { posix } from "node:path";
 import { FILE_VARIABLES, FILES_FOLDER, PACKAGES_FOLDER, WHOLE_FOLDER } from "#core/model/functions/function-files.ts";
 import type { Mount } from "#core/model/services/mounts.ts";
-import type { ServiceSpec } from "#core/model/services/service-spec.ts";
+import type { Labels, ServiceSpec } from "#core/model/services/service-spec.ts";
 import {
   fileBytesOf,
   type LocalEntry,
@@ -19,7 +19,6 @@ import { absolutePath } from "../tree/paths.ts";
 import { type KeyTable, keyRow } from "../values/key-row.ts";
 import { nodeAt } from "./function-defaults.ts";
 import { siteWarnings } from "./function-site.ts";
-import { type Omission, OMISSION_VALUES } from "./omission.ts";
 
 const KEY_PATH = "services.*.x-davit.function";
 /** A cache is in memory, and counts towards the task's limit. */
@@ -50,8 +49,6 @@ export type FileRequest = {
   readonly hasData: boolean;
   /** The stack's Compose files, and those from which it takes variables and secrets. */
   readonly secretFiles?: readonly string[];
-  /** Which files that Git ignores are left out; by default none. The others cause a warning. */
-  readonly omitsIgnored?: Omission;
 };
 
 export type CollectedFiles = {
@@ -89,7 +86,8 @@ export type FunctionProject = {
   readonly assets: AssetDefaults | undefined;
   /** True if davit 0.2.0, which uploaded no files, could also deploy this function. */
   readonly isEarlierForm: boolean;
-  readonly omitsIgnored?: Omission;
+  /** Nothing reads this variable. A deployed function keeps it as it is, so that an unchanged one keeps its tasks. */
+  readonly omissionMark?: Labels | undefined;
   /** Returns the warnings about settings with which the project's packages do not work. */
   readonly warningsFor?: (spec: ServiceSpec) => readonly string[];
   /** The default memory limit, if the project's framework needs more than the usual one. */
@@ -112,8 +110,7 @@ export function withFiles(
   const map = node.kind === "map" ? node : undefined;
   const { fallback, ...request } = readRequest(context, map, path, project.assets);
   const secretFiles = [...context.secretFiles, ...secretFilesOf(context, context.merged)];
-  const { omitsIgnored = "none" } = project;
-  const collected = project.collect({ ...request, secretFiles, omitsIgnored });
+  const collected = project.collect({ ...request, secretFiles });
   const { entries, names, assets, packages, problems, warnings } = collected;
   // Without these keys, an old release may have deployed the function. Uploading files would replace its tasks.
   if (project.isEarlierForm && !["files", "assets", "data"].some((key) => nonNull(get(map, key)) !== undefined)) {
@@ -142,7 +139,7 @@ export function withFiles(
     ...project.asIs?.variables,
     ...container.env,
     [FILE_VARIABLES.files]: FILES_FOLDER,
-    ...(omitsIgnored !== "none" && { [FILE_VARIABLES.omitsIgnored]: OMISSION_VALUES[omitsIgnored] }),
+    ...(project.omissionMark ?? { [FILE_VARIABLES.omitsIgnored]: "public" }),
     ...(project.asIs !== undefined && isLarge(entries) && { [FILE_VARIABLES.isLarge]: "1" }),
     ...(assets === undefined ? {} : { [FILE_VARIABLES.assets]: assets }),
     ...(fallback === undefined ? {} : { [FILE_VARIABLES.fallback]: fallback }),

@@ -5,7 +5,6 @@ import { existsSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { hashBytes, readDiskFile } from "#compose-disk/read-file.ts";
 import { locationKey } from "#compose/tree/node.ts";
-import type { Omission } from "#compose/x-davit/omission.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { functionStackName } from "#core/model/functions/function.ts";
 import type { BundleResult } from "#function-build/bundle.ts";
@@ -25,8 +24,7 @@ export type FunctionSource = {
   readonly flags: FunctionFlags;
   /** The absolute paths of the files from which earlier deployments took variables. */
   readonly secretFiles?: readonly string[];
-  /** The deployed version's rule for the files that Git ignores. */
-  readonly omitsIgnored?: Omission;
+  readonly omissionMark?: Readonly<Record<string, string>> | undefined;
 };
 
 /**
@@ -35,7 +33,7 @@ export type FunctionSource = {
  */
 export async function loadFunction(
   context: CliContext,
-  { name, path, flags, secretFiles = [], omitsIgnored = "public" }: FunctionSource,
+  { name, path, flags, secretFiles = [], omissionMark }: FunctionSource,
   bundles = new Map<string, BundleResult>(),
 ): Promise<Pick<ComposeResult, "stack" | "merged" | "folders">> {
   const input = {
@@ -55,7 +53,7 @@ export async function loadFunction(
     folders = [],
     problems,
     warnings,
-  } = await loadWithBundles(context, input, bundles, undefined, omitsIgnored);
+  } = await loadWithBundles(context, input, bundles, undefined, omissionMark);
   for (const { at, where = name, message } of warnings.map(toErrorDetail))
     printInfo(context, `warning: ${at === undefined ? where : locationKey(at)}: ${message}`);
   const [bundle] = bundles.values();

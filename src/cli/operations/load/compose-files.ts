@@ -13,7 +13,6 @@ import { textOfFile } from "#compose/tree/disk.ts";
 import { parseEnvFile } from "#compose/tree/env-file.ts";
 import type { Variables } from "#compose/tree/interpolate.ts";
 import type { MapNode, Problem } from "#compose/tree/node.ts";
-import type { Omission } from "#compose/x-davit/omission.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { LocalProject } from "#core/facts/stacks/stack-projects.ts";
 import { supports } from "#core/model/features.ts";
@@ -296,7 +295,7 @@ export async function loadWithBundles(
   input: LoadInput,
   bundles: Map<string, BundleResult>,
   findForms?: () => Promise<DeployedForms | undefined>,
-  omitsIgnored: Omission = "none",
+  omissionMark?: Readonly<Record<string, string>>,
 ): Promise<LoadResult> {
   const { loadStack } = await import("#compose/load.ts");
   const functions = new Map<string, readonly [path: string, start: string | undefined, hasData: boolean]>();
@@ -314,7 +313,7 @@ export async function loadWithBundles(
       if (!bundles.has(id)) bundles.set(id, await prepareFunction(path, cwd, start, hasData));
       const bundle = bundles.get(id);
       const rule = {
-        omitsIgnored: forms === undefined ? omitsIgnored : (forms.get(key)?.omitsIgnored ?? "public"),
+        omissionMark: omissionMark ?? forms?.get(key)?.omissionMark,
         ...(forms?.get(key)?.keepsMemory === true && { memoryBytes: undefined }),
       };
       byService.set(key, bundle?.project ? { ...bundle, project: { ...bundle.project, ...rule } } : bundle);

@@ -4,28 +4,25 @@
 import type { DavitClient } from "#client/types.ts";
 import type { LoadResult } from "#compose/load.ts";
 import { FUNCTION_MEMORY_BYTES } from "#compose/x-davit/function-defaults.ts";
-import { type Omission, OMISSION_VALUES } from "#compose/x-davit/omission.ts";
 import { FILE_VARIABLES, functionHas } from "#core/model/functions/function-files.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
-import type { ContainerSpec } from "#core/model/services/service-spec.ts";
+import type { ContainerSpec, Labels } from "#core/model/services/service-spec.ts";
 
 /** The forms of a stack's deployed functions, by their keys in the Compose file. */
 export type DeployedForms = ReadonlyMap<
   string,
   {
     readonly isBundle: boolean;
-    readonly omitsIgnored: Omission;
+    readonly omissionMark: Labels | undefined;
     /** Whether it has the usual default limit. It keeps that, although its framework has a higher default today. */
     readonly keepsMemory: boolean;
   }
 >;
 
 /** `container` is that of the deployed function, if there is one. */
-export function omissionOf(container: ContainerSpec | undefined): Omission {
-  if (container === undefined || !functionHas(container, "files")) return "public";
-  const value = container.env[FILE_VARIABLES.omitsIgnored];
-  if (value === undefined) return "none";
-  return value === OMISSION_VALUES.unused ? "unused" : "public";
+export function omissionMarkOf(container: ContainerSpec | undefined): Labels | undefined {
+  if (container === undefined || !functionHas(container, "files")) return undefined;
+  return Object.fromEntries(Object.entries(container.env).filter(([name]) => name === FILE_VARIABLES.omitsIgnored));
 }
 
 export async function findDeployedForms(client: DavitClient, stack: string): Promise<DeployedForms> {
@@ -36,7 +33,7 @@ export async function findDeployedForms(client: DavitClient, stack: string): Pro
       name.slice(stack.length + 1),
       {
         isBundle: !(FILE_VARIABLES.start in container.env),
-        omitsIgnored: omissionOf(container),
+        omissionMark: omissionMarkOf(container),
         keepsMemory: resources.limits.memoryBytes === FUNCTION_MEMORY_BYTES,
       },
     ] as const;

@@ -307,7 +307,6 @@ async function sentFiles(root: string, ...listed: readonly string[]): Promise<st
   const request = {
     findsFiles: true,
     hasData: false,
-    omitsIgnored: "public",
     assets: prepared?.assets?.folder,
   } as const;
   const { entries = [] } = prepared?.collect({ ...request, paths: listed.map((path) => join(root, path)) }) ?? {};
@@ -356,20 +355,19 @@ test("a file server gets its ignored build and what its code names, and a key st
   expect(await sentFiles(root, ".")).not.toContain("trust.p12");
 });
 
-test("a new site never publishes an ignored dump, and one of an earlier release keeps its tasks with a warning", async () => {
+test("a site never publishes an ignored dump, and names it, also if an earlier release has created it", async () => {
   const compose = "name: fn-a\nservices: { a: { x-davit: { function: . } } }";
-  const { client, run, deploy } = await cluster({
+  const { run, deploy } = await cluster({
     ".gitignore": "*.sql",
     "compose.yaml": compose,
     ...emptyFiles("index.html dump.sql"),
   });
   for (const said of [await deploy("."), await deploy("."), await run("deploy", "-d")])
     expect(said).toContain("Git ignores are not sent: dump.sql.");
-  // Without a coordinator, the specification is that of earlier releases.
-  const { stack: body } = JSON.parse(/^\{.*\}/ms.exec((await run("stack", "config", "--json")).slice(3))?.[0] ?? "");
-  await client("PUT /v1/stacks/{name}", { name: "fn-a", body });
-  expect(await run("deploy", "-d")).toMatch(/may be public: dump.sql.*nothing to change/s);
-  expect(await deploy(".")).toContain("may be public: dump.sql");
+  for (const again of [() => run("deploy", "-d"), () => deploy(".")]) {
+    await run("service", "update", "-d", "fn-a_a", "--env-rm", "DAVIT_FUNCTION_OMITS_IGNORED");
+    expect(await again()).toContain("Git ignores are not sent: dump.sql.");
+  }
 });
 
 const GENERATING_SERVER: Files = {
@@ -393,11 +391,4 @@ test.each([
 test("a new server lacks the ignored files of a folder with a start page, however it serves them", async () => {
   const { deploy } = await cluster({ ...GENERATING_SERVER, "www/index.html": "hello" });
   expect(await deploy(".")).toMatch(/Git ignores are not sent: .*www\/dump.sql/);
-});
-
-test("a server that davit 0.5.0 has created keeps its rule for ignored files", async () => {
-  const { run, deploy } = await cluster(GENERATING_SERVER);
-  await deploy(".");
-  await run("service", "update", "-d", "fn-a_a", "--env-add", "DAVIT_FUNCTION_OMITS_IGNORED=1");
-  for (const said of [await deploy("."), await run("deploy", "-d")]) expect(said).toMatch(/not sent: .*de.gen.json/);
 });
