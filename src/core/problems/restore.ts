@@ -87,8 +87,8 @@ function replacedCoordinatorGroups({ replacedCoordinator: name }: RestoreRecord)
 
 /** Describes the changes made after the backup that cannot be detected from the nodes. */
 export function describeUndetectableChanges(restore: RestoreRecord, validTokens: readonly UserToken[]): string {
-  const { backupTime, isTakeover, uncheckedServices, uncheckedNodes } = restore;
-  const tokenNotes = describeTokensToCheck(validTokens, backupTime === undefined ? undefined : Date.parse(backupTime));
+  const { atMs, isTakeover, uncheckedServices, uncheckedNodes } = restore;
+  const tokenNotes = describeTokensToCheck(validTokens, atMs);
   if (isTakeover === true)
     return [
       "if the other coordinator had been working alone, this one lacks the changes of that time",
@@ -109,9 +109,9 @@ export function describeUndetectableChanges(restore: RestoreRecord, validTokens:
 }
 
 /** Names all of them, because the one that is left out could be the stolen one. */
-export function describeTokensToCheck(validTokens: readonly UserToken[], backupAtMs = Infinity): readonly string[] {
+export function describeTokensToCheck(validTokens: readonly UserToken[], restoredAtMs = Infinity): readonly string[] {
   const names = validTokens
-    .filter(({ createdAtMs }) => createdAtMs <= backupAtMs)
+    .filter(({ createdAtMs }) => createdAtMs <= restoredAtMs)
     .map(({ name }) => name)
     .sort();
   if (names.length === 0) return [];

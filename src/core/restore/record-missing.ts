@@ -55,6 +55,7 @@ export function recordUnadoptedItems(
     ingressRoutesOf(routes, DASHBOARD_SERVICE_ID)?.routes[0]?.host ?? clusterOf(backup).restore?.dashboardHost;
   const restore: RestoreRecord = {
     ...source,
+    atMs: nowMs,
     ...(dashboardHost !== undefined && { dashboardHost }),
     missing: [...new Map(items.map((item) => [canonicalJson(item), item])).values()],
     uncheckedServices: [...state.service.values()]

@@ -501,6 +501,6 @@ test("the restore and the status name the tokens that may have been revoked afte
   expect(notes.join()).toContain("revoked them since: ann, ci. Revoke those again with davit token revoke NAME");
   restored.state.userToken.delete("revoked");
   restored.state.userToken.delete("expired");
-  add(restored, "new", { createdAtMs: Date.parse("2026-02-01") });
+  add(restored, "new", { createdAtMs: world.nowMs + 1 });
   expect(problemsOf(restored).at(-1)?.reason).toContain("revoked them since: ann, ci. ");
 });

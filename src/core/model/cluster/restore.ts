@@ -45,6 +45,8 @@ export type MissingItem = MissingService | MissingSecret | MissingImage;
 export type RestoreRecord = {
   /** When the backup was made, in ISO 8601. Absent if the coordinator kept the data that it had. */
   readonly backupTime?: string;
+  /** When the restore ran. Earlier releases omit it. */
+  readonly atMs?: number;
   /** Set if the restore was `davit takeover`. */
   readonly isTakeover?: true;
   /**
