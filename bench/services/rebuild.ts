@@ -11,7 +11,7 @@ const MAX_RATIO = 1.2;
 const FILE_COUNT = 5_000;
 const FILE_BYTES = 100_000;
 const POLL_MS = 100;
-const DAVIT = "davit deploy --build";
+const DAVIT = "davit deploy --build --no-wait-monitor";
 /** With another path of the socket, davit saves the whole image, as it does with Docker Desktop. */
 const DAVIT_WITH_SAVE = `DOCKER_HOST=unix:///run/./docker.sock ${DAVIT}`;
 const COMPOSE = "docker compose up --build --wait";

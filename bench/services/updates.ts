@@ -26,7 +26,7 @@ export async function measureUpdates(cluster: Cluster, runs: number): Promise<re
       holds: failedCount === 0 && Math.max(...waits) <= maxMs,
     };
   };
-  const update = (run: number): Promise<string> => site.use(`v${run % 2}`).must("davit deploy");
+  const update = (run: number): Promise<string> => site.use(`v${run % 2}`).must("davit deploy --no-wait-monitor");
   return [
     await measure("an update of a SQLite server", update, median(floors) + MAX_OVERHEAD_MS),
     await measure("a version that crashes", () => site.use("crashes").must("! davit deploy")),

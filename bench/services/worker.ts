@@ -37,7 +37,6 @@ async function timeUpdate(cluster: Cluster, settings: object): Promise<number> {
     });
   await deploy("first");
   const startedMs = performance.now();
-  // Without a terminal, the command would also wait for an early crash.
   await deploy("update", "--detach");
   await waitUntil(
     "the new worker is healthy",

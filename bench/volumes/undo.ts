@@ -62,7 +62,7 @@ async function measureRun(site: Deployment): Promise<Run> {
   const byHand = await underWrites(site, () => resticByHand(lab, `backup ${DATA}`));
   site.application.writeProject(site, 2);
   const backedUp = await underWrites(site, async () => {
-    const output = await site.must("davit deploy");
+    const output = await site.must("davit deploy --no-wait-monitor");
     if (!output.includes("backing up") || output.includes("is not backed up")) throw new Error(output);
   });
   const undo = await underWrites(site, () => site.must(UNDO));
@@ -103,7 +103,7 @@ function undoRow(runs: readonly Run[]): Row {
 
 function deploy(site: Deployment, version: Version, flags = ""): Promise<Timing> {
   site.application.writeProject(site, version);
-  return underWrites(site, () => site.must(`davit deploy ${flags}`));
+  return underWrites(site, () => site.must(`davit deploy --no-wait-monitor ${flags}`));
 }
 
 async function underWrites(site: Deployment, work: () => Promise<unknown>): Promise<Timing> {

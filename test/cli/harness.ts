@@ -72,9 +72,9 @@ export class Harness {
     this.#interrupt?.();
   }
 
-  /** Whether a waiting command has received its first progress: besides its timeout, it then has a timer to refresh it. */
+  /** Whether a waiting command has received its first progress: it then has a timer to refresh it, shorter than any timeout. */
   get hasProgress(): boolean {
-    return this.canInterrupt && this.#timers.size > 1;
+    return this.canInterrupt && this.#timers.values().some((delayMs) => delayMs < 2_000);
   }
 
   get canInterrupt(): boolean {

@@ -90,7 +90,16 @@ export class WaitingHarness extends Harness {
       ...context,
       setTimer: (delayMs, run) => {
         const passed = this.#passTime();
-        return context.setTimer(delayMs, () => void passed.then(run));
+        const cancel = context.setTimer(delayMs, () => {
+          clearInterval(ticking);
+          void passed.then(run);
+        });
+        // Nothing changes during the monitor time of an update, so the command sets no further timer.
+        const ticking = setInterval(() => this.stderr.includes("for an early crash") && void this.#passTime(), 20);
+        return () => {
+          clearInterval(ticking);
+          cancel();
+        };
       },
     };
   }

@@ -118,12 +118,18 @@ export class CoordinatorProcess {
 
   /** Runs a CLI command and returns the result, whatever the exit code. */
   cli(argv: readonly string[], options: CommandOptions = {}): Promise<CommandResult> {
-    return runCommand([this.#binary, ...argv], { ...options, env: { ...this.environment, ...options.env } });
+    return runCommand([this.#binary, ...withoutMonitorWait(argv)], {
+      ...options,
+      env: { ...this.environment, ...options.env },
+    });
   }
 
   /** Runs a CLI command and returns its output. Throws unless the exit code is 0. */
   must(argv: readonly string[], options: CommandOptions = {}): Promise<string> {
-    return runOrThrow([this.#binary, ...argv], { ...options, env: { ...this.environment, ...options.env } });
+    return runOrThrow([this.#binary, ...withoutMonitorWait(argv)], {
+      ...options,
+      env: { ...this.environment, ...options.env },
+    });
   }
 
   /** Runs a read-only command with --json and parses the output. The caller specifies the type. */
@@ -145,6 +151,12 @@ export class CoordinatorProcess {
     if (!answer.ok) throw new Error(`GET ${path}: ${answer.status} ${body}`);
     return body;
   }
+}
+
+/** Most tests and all benchmarks go on when a version serves. One that needs the outcome gives --wait-monitor. */
+function withoutMonitorWait(argv: readonly string[]): readonly string[] {
+  const isUpdate = /^((stack |function )?deploy|service update) /.test(`${argv.join(" ")} `);
+  return isUpdate && !argv.some((word) => word.endsWith("wait-monitor")) ? [...argv, "--no-wait-monitor"] : argv;
 }
 
 export type Cluster = {

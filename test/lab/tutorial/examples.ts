@@ -6,8 +6,8 @@ export type Example = { readonly command: string; readonly output: readonly stri
 const OMISSION = /^…$/m;
 /** What differs from run to run: IDs, keys, numbers with their units, nodes, pauses, and where lines break. */
 const VARYING: readonly (readonly [RegExp, string])[] = [
-  // A slow update has passed its monitor time when the command ends.
-  [/^an early crash can still fail .*$/gm, ""],
+  // A slow update has passed its monitor time when its old tasks have stopped.
+  [/^(\S+ is up \(.*|watching .* for an early crash)$/gm, ""],
   [/\s+/g, " "],
   [/\b([0-9a-z]{25}|[0-9a-z]{12}|[0-9a-f]{8}|(?<=replaced-)\w+|[0-9A-Z]{5}(-[0-9A-Z]{5})+)\b/g, "ID"],
   [/\d+([.,]\d+)*( ?(ms|s|min|[kKM]i?B|B)\b)?/g, "0"],

@@ -22,6 +22,7 @@ import { waitForAbort, type EventSink, eventStream } from "../../server/event-st
 import { toIsoTime } from "../../views/base/view-helpers.ts";
 import { progressView } from "../../views/services/progress.ts";
 import { RoutePropagation } from "../../views/services/route-propagation.ts";
+import { isSwitchMonitored } from "../../views/services/update-notes.ts";
 
 /** Number of past events that are read at once while a client catches up. */
 const EVENT_PAGE_SIZE = 500;
@@ -244,7 +245,11 @@ async function sendProgress(
     const [world, revision] = [backend.world(), backend.revision()];
     // `propagation` then adjusts the views of services whose new routes have not reached all nodes yet.
     const unadjustedViews = ids.map((id) =>
-      applyGracePeriod(progressView(world, id, waitMonitor), unschedulableSince, nowMs),
+      applyGracePeriod(
+        progressView(world, id, waitMonitor && !isSwitchMonitored(world.state, id, nowMs)),
+        unschedulableSince,
+        nowMs,
+      ),
     );
     const views = propagation.apply({ world, revision, nowMs }, unadjustedViews);
     const text = JSON.stringify(views);

@@ -1,6 +1,7 @@
 // Computes what a waiting command must know of an update that looks successful. Pure.
 
 import type { ProgressView } from "#contract/cluster/system.ts";
+import { specOf } from "#core/facts/services/current-version.ts";
 import { currentRolloutOf } from "#core/facts/services/rollouts.ts";
 import type { Service, Task } from "#core/model/records.ts";
 import { SKIPPED_PORT_WAIT_MS } from "#core/model/services/service-spec.ts";
@@ -26,4 +27,12 @@ export function updateNotesOf(
     ...(hasSkippedWait && { skippedWaitMs: SKIPPED_PORT_WAIT_MS }),
     ...(cutConnections > 0 && { cutConnections }),
   };
+}
+
+/** Whether a blue-green update has had the traffic for its monitor time. Its old tasks may be kept for much longer. */
+export function isSwitchMonitored(state: State, serviceId: string, nowMs: number): boolean {
+  const service = state.service.get(serviceId);
+  const rollout = service && currentRolloutOf(state, service);
+  if (service === undefined || rollout?.state !== "switched") return false;
+  return nowMs >= (rollout.promotedAtMs ?? 0) + specOf(state, service).update.monitorMs;
 }

@@ -201,7 +201,7 @@ export const serviceScale = buildCommand<ScaleFlags, string[], CliContext>({
       if (keptDataMessage !== undefined) printInfo(this, keptDataMessage);
       services.push(withAcceptedVersion(service));
     }
-    await waitUnlessDetached(this, services, flags);
+    await waitUnlessDetached(this, services, { ...flags, waitMonitor: flags.waitMonitor ?? false });
   },
 });
 
@@ -256,12 +256,14 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     printTargetCluster(this);
     const serviceBeforeUpdate = await client("GET /v1/services/{ref}", { ref });
     const service = await client("POST /v1/services/{ref}/update", { ref, body: patch }, backupOption(this, flags));
-    if (service.index === serviceBeforeUpdate.index)
+    const isUnchanged = service.index === serviceBeforeUpdate.index;
+    const isRestart = flags.force && Object.keys(patch).length === 1;
+    if (isUnchanged)
       printResult(this, `nothing to change: ${service.name} already has these settings (version ${service.version})`);
-    else if (flags.force && Object.keys(patch).length === 1)
-      printResult(this, `replacing the tasks of ${service.name}`);
+    else if (isRestart) printResult(this, `replacing the tasks of ${service.name}`);
     else printResult(this, `${service.name} is updating to version ${service.version}`);
-    await waitUnlessDetached(this, [{ ...withAcceptedVersion(service), ...withExpectedVersion(service) }], flags);
+    const awaited = { ...withAcceptedVersion(service), ...withExpectedVersion(service), isUnchanged };
+    await waitUnlessDetached(this, [awaited], { ...flags, waitMonitor: flags.waitMonitor ?? !isRestart });
   },
 });
 
@@ -297,7 +299,10 @@ const serviceRestart = buildCommand<WaitFlags, [string], CliContext>({
     printTargetCluster(this);
     const service = await client("POST /v1/services/{ref}/restart", { ref });
     printResult(this, `restarting ${service.name}`);
-    await waitUnlessDetached(this, [withExpectedVersion(service)], flags);
+    await waitUnlessDetached(this, [withExpectedVersion(service)], {
+      ...flags,
+      waitMonitor: flags.waitMonitor ?? false,
+    });
   },
 });
 

@@ -19,6 +19,7 @@ import {
   type AwaitedService,
   withExpectedVersion,
   type WaitFlags,
+  type WaitOptions,
   waitUnlessDetached,
 } from "../wait/wait.ts";
 import type { ComposeUpFlags } from "./deploy-arguments.ts";
@@ -26,7 +27,7 @@ import { withoutUnsupportedFields } from "./older-coordinator.ts";
 import { lifetimeQuery } from "./preview.ts";
 import { printPorts } from "./print-ports.ts";
 import { renderPlan } from "./render-plan.ts";
-import { renderResult } from "./render-result.ts";
+import { resultLines } from "./render-result.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
 import { backupOption, type NoBackupFlag } from "./update-backup.ts";
 import { uploadFolders } from "./upload-folders.ts";
@@ -94,13 +95,14 @@ export async function deployStack(
   const toRestart = awaitedServices.filter(({ name }) => flags.forceRecreate === true || editedNames.includes(name));
   awaitedServices.push(...(await restartUnchanged(context, plan, toRestart)));
   const awaitedById = new Map(awaitedServices.map((service) => [service.id, service]));
-  const progress = await waitForDeployment(context, plan, [...awaitedById.values()], flags, editedNames.length > 0);
+  const lines = resultLines({ stack, isPartial, services: servicesAfter }, startedAtMs, context.nowMs);
+  const waitFlags = { ...flags, describeServing: lines?.serving };
+  const progress = await waitForDeployment(context, plan, [...awaitedById.values()], waitFlags, editedNames.length > 0);
   if (flags.detach || isDetached(context)) return servicesAfter;
   await checkEdits();
   await warnAboutVolumes(plan, true);
   await printPorts(context, servicesAfter, plan);
-  const result = { stack, isPartial, services: servicesAfter, progress };
-  if (startedAtMs !== undefined) printInfo(context, renderResult(result, context.nowMs() - startedAtMs));
+  if (lines !== undefined) printInfo(context, lines.deployed(progress));
   return servicesAfter;
 }
 
@@ -120,7 +122,7 @@ function awaitedServicesOf(
     );
     const before = isUnchanged ? servicesBefore.find(({ id }) => id === service.id) : undefined;
     const startsNoRun = stack.services.some(({ name, job }) => name === service.name && job?.schedule !== undefined);
-    return { ...(before && withAcceptedVersion(before)), ...withExpectedVersion(service), startsNoRun };
+    return { ...(before && withAcceptedVersion(before)), ...withExpectedVersion(service), startsNoRun, isUnchanged };
   });
   const services = new Map([...servicesBefore, ...withExpectedVersions].map((service) => [service.id, service]));
   return [...services.values()].filter((service) => !isPartial || isInFile(service));
@@ -186,7 +188,7 @@ function waitForDeployment(
   context: CliContext,
   { stack, steps }: DeployView,
   services: readonly AwaitedService[],
-  flags: WaitFlags,
+  flags: WaitFlags & Pick<WaitOptions, "describeServing">,
   hasEditedFiles: boolean,
 ): Promise<readonly ProgressView[]> {
   if (hasEditedFiles)

@@ -1,4 +1,5 @@
-// Renders the last line of a deployment that has succeeded: how long it took, and where the stack answers. Pure.
+// Renders the lines that say how long a deployment took, and where the stack answers: one when the new version serves,
+// and the last one when it has succeeded. Pure.
 
 import type { ProgressView } from "#contract/cluster/system.ts";
 import type { IngressSpec } from "#contract/services/ingress-spec.ts";
@@ -18,11 +19,40 @@ type Deployment = {
   readonly progress: readonly ProgressView[];
 };
 
-export function renderResult({ stack, isPartial, services, progress }: Deployment, tookMs: number): string {
+type ResultLines = {
+  readonly serving: (progress: readonly ProgressView[]) => string | undefined;
+  readonly deployed: (progress: readonly ProgressView[]) => string;
+};
+
+/** Without `startedAtMs`, the caller prints the addresses itself. */
+export function resultLines(
+  deployment: Omit<Deployment, "progress">,
+  startedAtMs: number | undefined,
+  nowMs: () => number,
+): ResultLines | undefined {
+  if (startedAtMs === undefined) return undefined;
+  return {
+    serving: (progress) => renderServing({ ...deployment, progress }, nowMs() - startedAtMs),
+    deployed: (progress) => renderResult({ ...deployment, progress }, nowMs() - startedAtMs),
+  };
+}
+
+/** Returns nothing for a stack without an address. */
+function renderServing(deployment: Deployment, tookMs: number): string | undefined {
+  const list = listAddresses(deployment);
+  return list === "" ? undefined : `${deployment.stack.name} is up (${formatElapsed(tookMs)})${list}`;
+}
+
+function renderResult(deployment: Deployment, tookMs: number): string {
+  const { stack, isPartial, progress } = deployment;
   const time = `(${formatElapsed(tookMs)})`;
   const onTrial = progress.flatMap(({ service, state }) => (state === "trial" ? service : []));
   if (onTrial.length > 0) return `${stack.name} waits for the promotion of ${onTrial.join(", ")} ${time}`;
   const names = isPartial ? stack.services.map(({ name }) => name) : [stack.name];
+  return `${names.join(", ")} ${names.length === 1 ? "is" : "are"} deployed ${time}${listAddresses(deployment)}`;
+}
+
+function listAddresses({ stack, services, progress }: Deployment): string {
   const serving = stack.services.flatMap(({ name, ingress = [] }) => {
     const service = services.find((candidate) => candidate.name === name);
     const view = progress.find((candidate) => candidate.service === name);
@@ -33,8 +63,7 @@ export function renderResult({ stack, isPartial, services, progress }: Deploymen
   );
   const addresses = [...new Set([...urls, ...serving.flatMap(({ service, view }) => portsOf(service, view))])];
   const more = addresses.length > MAX_ADDRESSES ? ` and ${addresses.length - MAX_ADDRESSES} more` : "";
-  const list = addresses.length === 0 ? "" : `: ${addresses.slice(0, MAX_ADDRESSES).join(", ")}${more}`;
-  return `${names.join(", ")} ${names.length === 1 ? "is" : "are"} deployed ${time}${list}`;
+  return addresses.length === 0 ? "" : `: ${addresses.slice(0, MAX_ADDRESSES).join(", ")}${more}`;
 }
 
 function urlOf({ host, path, tls, protocol }: IngressSpec): string {

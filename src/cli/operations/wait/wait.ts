@@ -31,10 +31,15 @@ export type AwaitedService = {
   readonly acceptedVersion?: number;
   /** Set for a job of which the command starts no run. The result of its last run is then not the command's. */
   readonly startsNoRun?: boolean;
+  /** Set if the command has not changed the service. It then does not wait for the monitor time of an earlier update. */
+  readonly isUnchanged?: boolean;
 };
 export type WaitOptions = {
-  readonly timeoutMs: number;
+  /** Without it, the wait lasts until there is an outcome. */
+  readonly timeoutMs?: number | undefined;
   readonly waitMonitor: boolean;
+  /** Returns a line to print once the services serve, if the wait then goes on for their monitor time. */
+  readonly describeServing?: ((progress: readonly ProgressView[]) => string | undefined) | undefined;
   /** Stops waiting for a service whose task keeps failing in the same way. */
   readonly failFast: boolean;
   /** The rollback command to suggest in the error message. The default command rolls back only the failed service; false suggests none. */
@@ -44,14 +49,19 @@ export type WaitOptions = {
 };
 
 const RECONNECT_INTERVAL_MS = 1_000;
+/** More names would not fit on a line. */
+const MAX_NAMED_SERVICES = 3;
 
 /** The flags of every command that waits. */
 export const WAIT_FLAGS = {
   detach: booleanFlag("do not wait"),
-  timeout: parsedFlag("TIME", parseDuration, "how long to wait (default: 5m)"),
-  waitMonitor: booleanFlag(
-    "also wait for update_config.monitor, the time in which a failing task still counts as a failed update",
-  ),
+  timeout: parsedFlag("TIME", parseDuration, "stop waiting after this time"),
+  waitMonitor: {
+    kind: "boolean",
+    optional: true,
+    brief:
+      "wait for update_config.monitor, in which a crash still fails the update; the default, except for scale and restart. --no-wait-monitor does not",
+  },
 } as const;
 /**
  * The --timeout flag of commands that wait for a volume transfer. It has no default. Without the flag, the wait for the
@@ -64,9 +74,9 @@ export const TRANSFER_TIMEOUT_FLAG = {
   placeholder: "TIME",
 } as const;
 export const DEFAULT_TIMEOUT_MS = parseDuration("5m");
-export type WaitFlags = { readonly detach: boolean; readonly timeout?: number; readonly waitMonitor: boolean };
+export type WaitFlags = { readonly detach: boolean; readonly timeout?: number; readonly waitMonitor?: boolean };
 
-const STILL_MONITORED = "an early crash can still fail this update; --wait-monitor waits to see";
+const STILL_MONITORED = "an early crash can still fail this update";
 
 /**
  * Marks the service's current version as the expected version. The wait fails if the service has a different version
@@ -88,12 +98,13 @@ export function withAcceptedVersion({ id, name, version }: ServiceView): Awaited
 export async function waitUnlessDetached(
   context: CliContext,
   services: readonly AwaitedService[],
-  flags: WaitFlags & Pick<WaitOptions, "rollbackCommand" | "needsRoutes">,
+  flags: WaitFlags & Pick<WaitOptions, "rollbackCommand" | "needsRoutes" | "describeServing">,
 ): Promise<readonly ProgressView[]> {
   if (flags.detach) return [];
   return await waitForServices(context, services, {
-    timeoutMs: flags.timeout ?? DEFAULT_TIMEOUT_MS,
-    waitMonitor: flags.waitMonitor,
+    timeoutMs: flags.timeout,
+    waitMonitor: flags.waitMonitor ?? true,
+    describeServing: flags.describeServing,
     failFast: flags.timeout === undefined,
     rollbackCommand: flags.rollbackCommand,
     needsRoutes: flags.needsRoutes,
@@ -111,20 +122,24 @@ export async function waitForServices(
 ): Promise<readonly ProgressView[]> {
   if (services.length === 0) return [];
   const printer = new ProgressPrinter(context);
-  const updates = new WatchedUpdates();
+  const updates = new WatchedUpdates(options.waitMonitor ? services : []);
   let progress: readonly ProgressView[] = [];
   let end: WaitEnd;
   try {
     end = await runUntilStopped(context, options.timeoutMs, async (signal) => {
-      const follow = (): Promise<void> =>
-        followProgress(context, services, { ...options, printer }, signal, (views) => {
-          updates.record(views);
+      const follow = (waitMonitor: boolean): Promise<void> =>
+        followProgress(context, services, { ...options, waitMonitor, printer, updates }, signal, (views) => {
           progress = views;
         });
-      await follow();
-      if (await waitForWorkers(context, progress, signal)) await follow();
+      await follow(false);
+      const monitored = progress.filter((view) => updates.isMonitored(view)).map(({ service }) => service);
+      if (signal.aborted || monitored.length === 0 || !updates.haveAllSucceeded(progress)) return;
+      const serving = options.describeServing?.(progress);
+      if (serving !== undefined) printer.printLine(serving);
+      printer.printLine(`watching ${describeServices(monitored)} for an early crash`);
+      await follow(true);
     });
-    if (end === "timeout") throw timeoutError(options.timeoutMs, printer.failedOutput.removeFrom(progress));
+    if (end === "timeout") throw timeoutError(options.timeoutMs ?? 0, printer.failedOutput.removeFrom(progress));
     if (end === "done") {
       progress = updates.withCrashes(await acceptEarlierRollbacks(context, services, progress));
       const own = progress.filter(
@@ -142,26 +157,15 @@ export async function waitForServices(
   printer.finish(progress, "");
   for (const line of updates.describeCuts(progress)) printInfo(context, `warning: ${line}`);
   if (end === "interrupted") reportInterrupted(context, progress);
-  else for (const line of nextSteps(progress)) printInfo(context, line);
+  else {
+    for (const line of nextSteps(progress)) printInfo(context, line);
+    if (!options.waitMonitor && progress.some(isMonitoredUpdate)) printInfo(context, STILL_MONITORED);
+  }
   return progress;
 }
 
-/**
- * A worker is ready after a second, but may crash while it loads its code. A user reads that the update is still
- * monitored, whereas a script has only the exit code. Returns true if it has waited.
- */
-async function waitForWorkers(
-  context: CliContext,
-  progress: readonly ProgressView[],
-  signal: AbortSignal,
-): Promise<boolean> {
-  const workers = progress.filter(({ skippedWaitMs }) => skippedWaitMs !== undefined);
-  if (context.isTerminal || workers.length === 0 || !progress.every(({ ok }) => ok)) return false;
-  const waitMs = Math.max(...workers.map(({ skippedWaitMs = 0 }) => skippedWaitMs));
-  const names = workers.map(({ service }) => service).join(", ");
-  printInfo(context, `waiting ${waitMs / 1_000} s for an early crash of ${names}`);
-  await delay(context, waitMs, signal);
-  return true;
+function describeServices(names: readonly string[]): string {
+  return names.length > MAX_NAMED_SERVICES ? `${names.length} services` : names.join(", ");
 }
 
 type WaitEnd = "done" | "interrupted" | "timeout";
@@ -169,7 +173,7 @@ type WaitEnd = "done" | "interrupted" | "timeout";
 /** Aborts `run` on Ctrl-C or after the timeout. */
 async function runUntilStopped(
   context: CliContext,
-  timeoutMs: number,
+  timeoutMs: number | undefined,
   run: (signal: AbortSignal) => Promise<void>,
 ): Promise<WaitEnd> {
   const abort = new AbortController();
@@ -179,13 +183,13 @@ async function runUntilStopped(
     abort.abort();
   };
   const removeInterruptListener = context.onInterrupt(() => stop("interrupted"));
-  const cancelTimer = context.setTimer(timeoutMs, () => stop("timeout"));
+  const cancelTimer = timeoutMs === undefined ? undefined : context.setTimer(timeoutMs, () => stop("timeout"));
   try {
     await run(abort.signal);
   } catch (error) {
     if (!abort.signal.aborted) throw error;
   } finally {
-    cancelTimer();
+    cancelTimer?.();
     removeInterruptListener();
   }
   return end ?? "done";
@@ -253,7 +257,11 @@ function isScaledToZero(mode: ServiceView["mode"]): boolean {
 async function followProgress(
   context: CliContext,
   services: readonly AwaitedService[],
-  { printer, ...options }: WaitOptions & { readonly printer: ProgressPrinter },
+  {
+    printer,
+    updates,
+    ...options
+  }: WaitOptions & { readonly printer: ProgressPrinter; readonly updates: WatchedUpdates },
   signal: AbortSignal,
   onProgress: (progress: readonly ProgressView[]) => void,
 ): Promise<void> {
@@ -267,11 +275,17 @@ async function followProgress(
     try {
       const client = await context.client();
       for await (const views of client.watchProgress(ids, { waitMonitor: options.waitMonitor }, signal)) {
-        const progress = views.map((view) => withServiceName(view, services));
         outage.end();
+        const progress = updates.record(
+          views.map((view) => withServiceName(view, services)),
+          options.waitMonitor,
+        );
         const progressWithFailures = failures.markFailingServices(progress);
         onProgress(progressWithFailures);
-        printer.show(progress);
+        printer.show(
+          progress.map((view) => (!options.waitMonitor && updates.isMonitored(view) ? { ...view, done: false } : view)),
+        );
+        if (options.waitMonitor && progress.every(({ done }) => done)) return;
         // Stop if a service keeps failing. Other services may be waiting for it, so the stream would never end.
         if (progressWithFailures.some((view, index) => view.done !== progress[index]?.done)) return;
       }
@@ -311,11 +325,10 @@ function reportInterrupted(context: CliContext, lastProgress: readonly ProgressV
  * a switch, the old tasks are kept for a rollback.
  */
 function nextSteps(progress: readonly ProgressView[]): readonly string[] {
-  const hints = progress.flatMap(({ service, state, message }) => {
+  return progress.flatMap(({ service, state, message }) => {
     if (state === "trial") return `${service}: ${message}. ${promotionHint(service)}`;
     return state === "switched" ? `${service}: ${message}. ${oldTasksHint(service)}` : [];
   });
-  return progress.some(isMonitoredUpdate) ? [...hints, STILL_MONITORED] : hints;
 }
 
 /** A first version has nothing to go back to, and a completed migration cannot fail any more. */

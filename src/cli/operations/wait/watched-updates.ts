@@ -1,11 +1,17 @@
-// Follows the updates for which a command waits. One that is over can still crash while the command waits for another
-// service. That starts no rollback, but the command must not report success. Pure.
+// Follows the updates for which a command waits, and knows whose monitor time it waits for. An update that is over can
+// still crash while the command waits for another service. That starts no rollback, but the command must not report
+// success. Pure.
 
 import type { ProgressView } from "#contract/cluster/system.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { hasAttemptFailed } from "../../render/tasks.ts";
 
+type Monitored = { readonly id: string; readonly isUnchanged?: boolean };
+
 export class WatchedUpdates {
+  readonly #monitored: readonly Monitored[];
+  /** The services that did not serve their version at some point of the wait. */
+  readonly #awaitedIds = new Set<string>();
   /** The services that have changed while the command waited. */
   readonly #changedIds = new Set<string>();
   /** For the tasks of finished updates: the last attempt in which they were seen healthy. */
@@ -14,7 +20,36 @@ export class WatchedUpdates {
   readonly #earlierCuts = new Map<string, number>();
   readonly #crashByService = new Map<string, string>();
 
-  record(progress: readonly ProgressView[]): void {
+  /** `monitored` are the services whose monitor time the command waits for, if it has changed or resumed them. */
+  constructor(monitored: readonly Monitored[]) {
+    this.#monitored = monitored;
+  }
+
+  /** Whether the service is in a monitor time that the command waits for. A completed migration cannot fail any more. */
+  isMonitored({ serviceId, state, ok, tasks }: ProgressView): boolean {
+    const service = this.#monitored.find(({ id }) => id === serviceId);
+    if (service === undefined || (service.isUnchanged === true && !this.#awaitedIds.has(serviceId))) return false;
+    return ok && isMonitorState(state) && tasks.some((task) => task.state === "running");
+  }
+
+  /** Whether nothing has failed so far. The coordinator also reports the rollbacks of earlier updates as failures. */
+  haveAllSucceeded(progress: readonly ProgressView[]): boolean {
+    const isEarlier = (id: string): boolean =>
+      !this.#awaitedIds.has(id) && this.#monitored.some((one) => one.id === id && one.isUnchanged);
+    return progress.every(({ done, ok, serviceId }) => done && (ok || isEarlier(serviceId)));
+  }
+
+  /** Returns the progress. With `waitMonitor`, a monitor time that is not this command's counts as over. */
+  record(views: readonly ProgressView[], waitMonitor: boolean): readonly ProgressView[] {
+    const progress = views.map((view) =>
+      waitMonitor && isMonitorState(view.state) && !this.isMonitored(view) ? { ...view, done: true } : view,
+    );
+    this.#recordCrashes(progress);
+    for (const { serviceId, done } of progress) if (!done) this.#awaitedIds.add(serviceId);
+    return progress;
+  }
+
+  #recordCrashes(progress: readonly ProgressView[]): void {
     for (const view of progress) {
       if (!this.#earlierCuts.has(view.serviceId)) this.#earlierCuts.set(view.serviceId, view.cutConnections ?? 0);
       if (!view.done || view.state === "watching") this.#changedIds.add(view.serviceId);
@@ -57,4 +92,8 @@ export class WatchedUpdates {
         : `${service}: ${count} ${count === 1 ? "request or connection was" : "requests or connections were"} still in use when an old task had to stop, and may have been cut. x-davit.drain gives them more time`,
     );
   }
+}
+
+function isMonitorState(state: ProgressView["state"]): boolean {
+  return state === "watching" || state === "switched";
 }

@@ -46,7 +46,7 @@ describe("canary and blue-green rollouts", () => {
     const { backend, cli } = await deployWeb(GREEN);
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.hasProgress);
-    backend.run(5_000);
+    backend.run(15_000);
     expect(await done).toBe(0);
     expect(cli.stderr).toContain(
       "the old tasks are kept for 10 min. To return to the old tasks, run davit rollout abort shop_web",

@@ -48,7 +48,7 @@ test("the first deployment of three services prints at most 90 words, with one l
   const { cli } = await deploy(project);
   expect(cli.screen.trim().split(/\s+/).length).toBeLessThanOrEqual(90);
   expect(cli.stdout).not.toContain("driver");
-  expect(cli.stderr).toMatch(
+  expect(cli.stderr.replace(/^watching .*\n/m, "")).toMatch(
     /^( {2}✓ shop_\w+ +(1 of 1 healthy on n1|completed) +0.0 s\n){3}shop is deployed \(0.0 s\)\n$/,
   );
   expect((await deploy(project)).cli.stdout).toBe("shop: nothing to change\n");

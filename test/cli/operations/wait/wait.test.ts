@@ -22,21 +22,21 @@ async function deployWeb(options: HarnessOptions = {}): Promise<Serving & { read
 }
 
 describe("waiting for a change", () => {
-  test("without a terminal, `service update` prints one line for the service, and says that it is still monitored", async () => {
+  test("with --no-wait-monitor, `service update` prints one line for the service, and says that it is still monitored", async () => {
     const { backend, cli } = await deployWeb();
-    const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
+    const done = cli.run("service", "update", "shop_web", "--image", "web:v2", "--no-wait-monitor");
     await until(() => cli.hasProgress);
     backend.run(5_000);
     expect(await done).toBe(0);
     expect(cli.stdout).toBe("shop_web is updating to version 2\n");
     expect(cli.stderr).toBe(
-      "  ✓ shop_web  2 of 2 healthy on n1       0.0 s\nan early crash can still fail this update; --wait-monitor waits to see\n",
+      "  ✓ shop_web  2 of 2 healthy on n1       0.0 s\nan early crash can still fail this update\n",
     );
   });
 
-  test("with --wait-monitor, the CLI waits until an update's monitor period is over", async () => {
+  test("the CLI waits until an update's monitor period is over", async () => {
     const { backend, cli } = await deployWeb({ isTerminal: true });
-    const done = cli.run("service", "update", "shop_web", "--image", "web:v2", "--wait-monitor");
+    const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.hasProgress);
     backend.run(5_000);
     await until(() => cli.stderr.includes("2 of 2 healthy, monitoring"));
@@ -44,6 +44,15 @@ describe("waiting for a change", () => {
     backend.run(20_000);
     expect(await done).toBe(0);
     expect(cli.stderr).toContain("✓ shop_web  2 of 2 healthy");
+  });
+
+  test("without --timeout, a command still waits after an hour", async () => {
+    const { backend, cli } = await deployWeb();
+    const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
+    await until(() => cli.hasProgress);
+    cli.elapse(3_600_000);
+    backend.run(30_000);
+    expect(await done).toBe(0);
   });
 
   test("on a terminal, the progress of a change is redrawn in place and in colour", async () => {

@@ -6,7 +6,7 @@ import type { CallRoute } from "#client/types.ts";
 import type { ProgressView } from "#contract/cluster/system.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { serve } from "#test/api/serving.ts";
-import { Harness, type HarnessOptions } from "../../harness.ts";
+import { Harness } from "../../harness.ts";
 import { progressView, taskView } from "../../views.ts";
 
 const CRASHED = { attempt: 2, lastFailure: { reason: "exit code 3" } };
@@ -22,13 +22,12 @@ const db = (done: boolean, healthy = 1) =>
   progressView("db", { state: done ? "converged" : "converging", done, healthy });
 
 /** Each of `streams` answers one request for the progress. */
-async function waitThrough(streams: (readonly (readonly ProgressView[])[])[], options: HarnessOptions = {}) {
+async function waitThrough(streams: (readonly (readonly ProgressView[])[])[]) {
   const { client } = await serve();
   const watchProgress = async function* () {
     yield* streams.shift() ?? expect.fail("the command has asked too often");
   };
   const cli = new Harness({
-    ...options,
     client: Object.assign((async () => []) as CallRoute, client, { watchProgress }),
   });
   const error = await waitUnlessDetached(cli.context(), [{ id: "web", name: "web" }], {
@@ -69,16 +68,4 @@ test("the command names the cut requests of its own update only", async () => {
   const cut = [web({ cutConnections: 2 })];
   expect((await waitThrough([[[UPDATING], cut]])).stderr).toMatch(/warning: web: 2 requests or .*x-davit\.drain/s);
   expect((await waitThrough([[[{ ...UPDATING, cutConnections: 2 }], cut]])).stderr).not.toContain("warning");
-});
-
-test("only a script waits for the early crash of a worker", async () => {
-  const streams = () => [
-    [[web({ state: "watching", skippedWaitMs: 1 })]],
-    [[web({ state: "rolled_back", ok: false })]],
-  ];
-  expect(await waitThrough(streams())).toMatchObject({
-    error: { code: "rollout_failed" },
-    stderr: expect.stringContaining("for an early crash of web"),
-  });
-  expect((await waitThrough(streams(), { isTerminal: true })).error).toBeUndefined();
 });

@@ -119,7 +119,7 @@ export async function runReleases(
   };
   const deploy = async (release: Release, exitCode: number): Promise<void> => {
     site.write("compose.yaml", { services: application.services(release, parts), volumes: { data: {}, static: {} } });
-    const { stdout, stderr, ...result } = await site.run("davit deploy");
+    const { stdout, stderr, ...result } = await site.run(`davit deploy${exitCode === 0 ? " --no-wait-monitor" : ""}`);
     expect(result.exitCode, `${release.name}: ${stdout}${stderr}`).toBe(exitCode);
   };
   let good: Release = { name: "first", version: 1, database: 0 };

@@ -15,10 +15,10 @@ export function testRounds(rounds: number, updatesPerRound: number): void {
   afterAll(() => cluster.down());
 
   async function runRounds(site: Site, plan: string) {
-    await site.use("v0").must("davit deploy");
+    await site.use("v0").must("davit deploy --no-wait-monitor");
     const visits = await site.visitDuring(async () => {
       for (let update = 1; update <= rounds * updatesPerRound; update++) {
-        expect(await site.use(`v${update % 2}`).must("davit deploy")).toContain(plan);
+        expect(await site.use(`v${update % 2}`).must("davit deploy --no-wait-monitor")).toContain(plan);
         if (update % updatesPerRound === 0) {
           const { exitCode, stderr } = await site.use("crashes").run("davit deploy");
           expect([exitCode, stderr]).toEqual([6, expect.stringContaining("rolled back")]);
