@@ -18,7 +18,7 @@ export type { LogQuery };
  */
 export type IfMatch = { readonly ifMatch?: number };
 
-/** For a change that needs a backup of its stack first. By default the call waits for that, for up to two minutes. */
+/** For a change that needs a backup of its stack first. By default the call waits for that. */
 export type BackupOption = { readonly backup?: BackupWatcher | "skip" };
 
 /** The IDs of the dangers to which the request agrees. */

@@ -5,40 +5,33 @@ import { BACKUP_FOLLOWED_HEADER, BACKUP_HEADER } from "#contract/base/constants.
 import type { UpdateBackupView } from "#contract/services/data-rollbacks.ts";
 import { DavitError, kindOf } from "#core/base/errors.ts";
 
-/** After so many backups that were lost, as in restarts of the coordinator, the coordinator's own rules apply. */
+/** After so many backups that were lost, as in restarts of the coordinator, the request fails. */
 const MAX_ROUNDS = 5;
 
-/**
- * Follows the backup of the stack with `read`, which answers within a second. Resolves with true if the request is to go
- * on without a backup.
- */
-export type BackupWatcher = (stack: string, read: () => Promise<UpdateBackupView>) => Promise<boolean>;
+/** Follows the backup of the stack to its end with `read`, which answers within a second. */
+export type BackupWatcher = (stack: string, read: () => Promise<UpdateBackupView>) => Promise<void>;
 
 type Headers = Readonly<Record<string, string>>;
 
 export async function sendAfterBackup<Result>(
   send: (headers: Headers) => Promise<Result>,
   read: (stack: string) => Promise<UpdateBackupView>,
-  watcher: BackupWatcher | "skip" | undefined,
+  watcher: BackupWatcher | "skip" = followSilently,
 ): Promise<Result> {
-  const skip = { [BACKUP_HEADER]: "skip" };
-  const followed = { [BACKUP_FOLLOWED_HEADER]: "true" };
-  if (watcher === "skip") return await send(skip);
-  for (let round = 0; round < MAX_ROUNDS; round++) {
-    const answer = await send({ [BACKUP_HEADER]: "report", ...(round > 0 && followed) }).then(
-      (result) => ({ result }),
-      (error: unknown) => ({ stack: pendingStackOf(error) }),
-    );
-    if ("result" in answer) return answer.result;
-    const { stack } = answer;
-    if (watcher === undefined) {
-      for (let view = await read(stack); view.stage === "running" && view.trouble === undefined;)
-        view = await read(stack);
-      break;
+  if (watcher === "skip") return await send({ [BACKUP_HEADER]: "skip" });
+  for (let round = 0; ; round++) {
+    try {
+      return await send({ [BACKUP_HEADER]: "report", ...(round > 0 && { [BACKUP_FOLLOWED_HEADER]: "true" }) });
+    } catch (error) {
+      if (round === MAX_ROUNDS) throw error;
+      const stack = pendingStackOf(error);
+      await watcher(stack, () => read(stack));
     }
-    if (await watcher(stack, () => read(stack))) return await send(skip);
   }
-  return await send(followed);
+}
+
+async function followSilently(_stack: string, read: () => Promise<UpdateBackupView>): Promise<void> {
+  while ((await read()).stage === "running");
 }
 
 function pendingStackOf(error: unknown): string {

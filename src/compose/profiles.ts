@@ -1,6 +1,7 @@
 // Reads the Compose profiles of services. A service with profiles is active only if one of them is selected. Pure.
 
-import { type ComposeNode, get, type MapNode } from "./tree/node.ts";
+import type { StackSpec } from "#core/model/services/service-spec.ts";
+import { type ComposeNode, get, mapAt, type MapNode } from "./tree/node.ts";
 import { nonExtensionEntries } from "./values/reader.ts";
 
 /** The maximum number of services listed in the message when none is active. */
@@ -11,6 +12,13 @@ export function profilesOf(service: ComposeNode): readonly string[] {
   const profiles = service.kind === "map" ? get(service, "profiles") : undefined;
   const items = profiles?.kind === "list" ? profiles.items : [profiles];
   return items.flatMap((item) => (item?.kind === "scalar" ? item.text : []));
+}
+
+/** Returns the full names of the file's services that no selected profile activates. A deployment leaves them alone. */
+export function inactiveServiceNames(merged: MapNode, { name: stack, services }: StackSpec): readonly string[] {
+  return nonExtensionEntries(mapAt(merged, "services"))
+    .flatMap(([key, { node }]) => (profilesOf(node).length > 0 ? `${stack}_${key}` : []))
+    .filter((name) => !services.some((service) => service.name === name));
 }
 
 /** Builds the hint for a file without active services: "web needs --profile dev, db needs --profile dev or test". */

@@ -2,6 +2,7 @@
 
 import { renderWarnings } from "#compose/diagnostics.ts";
 import { withSourceLocations } from "#compose/error-locations.ts";
+import { inactiveServiceNames } from "#compose/profiles.ts";
 import { type SecretSource, toStackSecret } from "#compose/resources/secrets.ts";
 import type { Problem } from "#compose/tree/node.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
@@ -15,7 +16,11 @@ import type { Upstream } from "./upstream.ts";
  * Returns the deploy plan. If the user has confirmed the plan, applies the plan. Throws if the stack has changed since
  * the confirmed plan was made.
  */
-export async function deployUpload(upstream: Upstream, upload: ComposeUpload): Promise<DeployView> {
+export async function deployUpload(
+  upstream: Upstream,
+  upload: ComposeUpload,
+  consent: readonly string[] = [],
+): Promise<DeployView> {
   const { client } = upstream;
   // The API also rejects viewers. Check early, so that the coordinator wastes no time loading a viewer's file.
   const { caller } = await client("GET /v1/version");
@@ -40,10 +45,14 @@ export async function deployUpload(upstream: Upstream, upload: ComposeUpload): P
     source.origin.kind === "value" ? [toStackSecret(source, source.origin.bytes)] : [],
   );
   const body = secretsWithValues.length === 0 ? stack : { ...stack, secrets: secretsWithValues };
+  const kept = inactiveServiceNames(merged, stack);
+  const request = { name: stack.name, body, ...(kept.length > 0 && { keepServices: kept.join(",") }) };
   const putStack = (dryRun: boolean, ifMatch?: number): Promise<DeployView> =>
-    client("PUT /v1/stacks/{name}", { name: stack.name, body, dryRun }, ifMatch === undefined ? {} : { ifMatch }).catch(
-      (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)),
-    );
+    client(
+      "PUT /v1/stacks/{name}",
+      { ...request, dryRun },
+      { consent, ...(ifMatch !== undefined && { ifMatch }) },
+    ).catch((error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)));
   const plan = await putStack(true);
   const buildWarnings = builds.map(
     ({ service }) => `${service}: the dashboard builds nothing, and uses the image of the last davit deploy --build`,

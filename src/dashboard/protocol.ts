@@ -2,7 +2,7 @@
 // Browsers allow only six HTTP connections per origin, and a few tabs that stream logs would use up all six.
 
 import type { Api, JsonRoute } from "#contract/api.ts";
-import type { ErrorCode, ErrorDetail } from "#core/base/errors.ts";
+import type { Danger, ErrorCode, ErrorDetail } from "#core/base/errors.ts";
 
 /** The only JSON routes that the page may call, so that state backups, keys and tokens never reach a browser. */
 export const REQUEST_ROUTES = [
@@ -88,12 +88,18 @@ type TerminalSize = { readonly cols: number; readonly rows: number };
 
 /**
  * A call that the page opens: a single API request ("ask"), an event stream ("follow"), a deploy or a shell. A
- * `lossless` stream waits for a slow page; other streams drop their oldest items.
+ * `lossless` stream waits for a slow page; other streams drop their oldest items. `consent` has the IDs of the dangers
+ * to which the user has agreed.
  */
 export type Call =
-  | { readonly kind: "ask"; readonly route: RequestRoute; readonly input: unknown }
+  | {
+      readonly kind: "ask";
+      readonly route: RequestRoute;
+      readonly input: unknown;
+      readonly consent?: readonly string[];
+    }
   | { readonly kind: "follow"; readonly route: StreamRoute; readonly input: unknown; readonly lossless?: boolean }
-  | { readonly kind: "deploy"; readonly upload: ComposeUpload }
+  | { readonly kind: "deploy"; readonly upload: ComposeUpload; readonly consent?: readonly string[] }
   | ({ readonly kind: "shell"; readonly task: string } & TerminalSize);
 
 /** A message about an open call. `more` means that the page has handled the last batch of items. */
@@ -110,6 +116,7 @@ export type Failure = {
   readonly message: string;
   readonly hint?: string | undefined;
   readonly details?: readonly ErrorDetail[];
+  readonly dangers?: readonly Danger[];
 };
 
 /** A message to the page. `skipped` is the number of earlier items that were dropped because the page was too slow. */

@@ -61,9 +61,9 @@ export class Tab {
       const value = await this.#run(call, openCall).finally(() => outbox.flush());
       this.#send({ id, kind: "done", value });
     } catch (error) {
-      const { code, message, hint, details } =
+      const { code, message, hint, details, dangers } =
         error instanceof DavitError ? error : new DavitError("internal", reasonOf(error));
-      this.#send({ id, kind: "failed", failure: { code, message, hint, details } });
+      this.#send({ id, kind: "failed", failure: { code, message, hint, details, dangers } });
     } finally {
       this.#calls.delete(id);
     }
@@ -75,10 +75,11 @@ export class Tab {
       throw new DavitError("too_many", `this tab already has ${MAX_OPEN_CALLS} pending requests`, {
         hint: "reload the page",
       });
-    if (call.kind === "deploy") return await (await import("./deploy.ts")).deployUpload(this.#upstream, call.upload);
+    if (call.kind === "deploy")
+      return await (await import("./deploy.ts")).deployUpload(this.#upstream, call.upload, call.consent);
     if (call.kind === "shell") return await this.#runShell(call, openCall);
     if (call.kind === "ask" && REQUEST_ROUTES.includes(call.route))
-      return await client(call.route, call.input as never);
+      return await client(call.route, call.input as never, { consent: call.consent ?? [] });
     if (call.kind !== "follow" || !STREAM_ROUTES.includes(call.route))
       throw new DavitError("forbidden", `the dashboard does not forward ${call.route}`, {
         hint: "use the command line",

@@ -1,7 +1,7 @@
 // Answers requests of the Docker Engine API for Swarm by calling davit's own API with the user's rights. This file
 // finds the handler, refuses what davit does not serve, and turns errors into Docker's format.
 
-import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
+import { type Danger, DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
 import { ClusterReader } from "./cluster-reader.ts";
 import { EVENT_HANDLERS } from "./events.ts";
 import { parseJson } from "./filters.ts";
@@ -75,7 +75,7 @@ const STATUS_BY_CODE: Readonly<Partial<Record<ErrorCode, number>>> = {
 export function createDockerApi(options: DockerApiOptions): (request: Request) => Promise<Response> {
   const cluster = new ClusterReader(options.client, options);
   return async (request) => {
-    const response = await answer(request, options, cluster).catch(errorResponse);
+    const response = await answer(request, options, cluster).catch((error: unknown) => errorResponse(error, request));
     // With a charset in the type, docker 20.10 prints an error as raw JSON.
     if (response.headers.get("content-type")?.startsWith("application/json") === true)
       response.headers.set("content-type", "application/json");
@@ -145,9 +145,25 @@ const LACKS_STACK = /names no stack|secrets that stacks share|is not the stack's
 const STACK_LABEL_HINT =
   "hint: the objects of your stack need a name like STACK_NAME and --label com.docker.stack.namespace=STACK. A new volume needs it as volume-label in --mount";
 
-function errorResponse(error: unknown): Response {
+/** The davit commands that can agree to the dangers of a request, by its method and path. */
+const CONSENTING_COMMANDS: readonly (readonly [RegExp, string])[] = [
+  [/^DELETE .*\/services\//, "davit service rm --yes NAME, or davit stack rm NAME for a whole stack"],
+  [/^DELETE .*\/nodes\//, "davit node rm --yes NAME"],
+  [/^POST .*\/nodes\//, "davit node drain --yes NAME"],
+  [/[?&]rollback=previous/, "davit service rollback --yes NAME"],
+  [/\/services\/[^/]+\/update/, "davit deploy, davit scale or davit service update, with --yes"],
+];
+
+function consentHint(dangers: readonly Danger[], { method, url }: Request): string {
+  const [, command = "davit deploy --yes"] = CONSENTING_COMMANDS.find(([rule]) => rule.test(`${method} ${url}`)) ?? [];
+  const remedies = [...new Set(dangers.map(({ hint }) => hint))].join("\nhint: ");
+  return `${remedies}\nhint: the docker command cannot agree to a danger. To go on anyway, use ${command}`;
+}
+
+function errorResponse(error: unknown, request: Request): Response {
   if (!(error instanceof DavitError)) return Response.json({ message: reasonOf(error) }, { status: 500 });
-  const { code, details, hint } = error;
+  const { code, details, dangers } = error;
+  const hint = dangers.length === 0 ? error.hint : consentHint(dangers, request);
   const lines = [
     // Scripts and Ansible repeat an update if the error has Swarm's wording.
     code === "out_of_sequence" ? `update out of sequence: ${error.message}` : error.message,

@@ -18,7 +18,10 @@ const EXIT_MEANINGS: readonly (readonly [code: number, meaning: string])[] = [
   [EXIT.failed, "failed; the reason is on standard error"],
   [EXIT.usage, "invalid arguments or input; nothing was changed"],
   [EXIT.notFound, "not found, or the name or ID is not unique"],
-  [EXIT.conflict, "already exists, in use, or changed by somebody else in the meantime"],
+  [
+    EXIT.conflict,
+    "already exists, in use, changed by somebody else in the meantime, or [lacks your consent](dangers.md)",
+  ],
   [EXIT.unavailable, "the coordinator does not answer, or the command timed out"],
   [EXIT.notConverged, "the rollout failed, or no node can run a task"],
   [EXIT.detached, "stopped with Ctrl-C; the change continues in the background"],

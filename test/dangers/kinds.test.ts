@@ -1,5 +1,6 @@
 // Runs a command into each kind of danger, in a script and in a terminal. A new kind does not compile without a case.
 
+import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import type { DangerKind } from "#contract/base/constants.ts";
 import type { HarnessOptions } from "#test/cli/harness.ts";
@@ -51,4 +52,9 @@ test.each(KINDS)("--yes agrees to the danger %s, unless that takes an answer", a
   const { code, said } = await run({}, " --yes");
   expect(code, said).toBe(ignoresYes ? 4 : 0);
   expect(Bun.deepEquals(snapshot(), before)).toBe(ignoresYes);
+});
+
+test("the manual lists every kind of danger", () => {
+  const page = readFileSync(`${import.meta.dirname}/../../docs/dangers.md`, "utf8");
+  expect(page.match(/(?<=^\| `)\w+/gm)?.toSorted()).toEqual(KINDS.toSorted());
 });

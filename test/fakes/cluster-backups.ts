@@ -38,7 +38,7 @@ export class FakeClusterBackups implements ClusterBackupBackend {
   readonly opened: RepositorySettings[] = [];
   /** The updates for which a backup was begun. */
   readonly updates: NewCode[] = [];
-  /** While this is set, the backup before an update does not end, and has this trouble. */
+  /** While this is set, the backup before an update does not end, and waits for this. */
   delay: string | undefined;
   readonly #attempts = new Map<string, BackupAttempt>();
   readonly files = new FakeSnapshotFiles();
@@ -69,7 +69,7 @@ export class FakeClusterBackups implements ClusterBackupBackend {
     const { state } = this.#model;
     const [attempt, backup] = [this.#attempts.get(stack), clusterBackupOf(state)];
     if (attempt === undefined || attempt.ageMs !== undefined || backup === undefined) return;
-    if (this.delay !== undefined) return void this.#attempts.set(stack, { ...attempt, trouble: this.delay });
+    if (this.delay !== undefined) return void this.#attempts.set(stack, { ...attempt, waitsFor: this.delay });
     const plan = planStack(this.#model.world(), stack, dataByStack(state, backup).get(stack) ?? [], false);
     const trouble = this.error ?? (plan.kind === "proceed" ? undefined : plan.reason);
     const entry = plan.kind === "proceed" && trouble === undefined ? this.#save(backup, plan) : undefined;

@@ -1,5 +1,6 @@
-// Tests backward compatibility with each release: its data loads completely, redeploying its Compose file changes
-// nothing, and its commands, API and metrics still exist. record.ts creates the folder of a release.
+// Tests the two promises to users. The data of each release loads completely, and redeploying its Compose file changes
+// nothing. The commands, API and metrics of the last release still exist, unless the changelog has an upgrade step for
+// them. record.ts creates the folder of a release.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -29,6 +30,15 @@ const FIRST_RELEASE: Readonly<Record<string, string>> = {
   deployment: "0.6.0",
 };
 
+const CHANGELOG = readFileSync(join(import.meta.dirname, "..", "..", "CHANGELOG.md"), "utf8");
+const LAST_RELEASE = RELEASES.toSorted(Bun.semver.order).at(-1) ?? "";
+const UPGRADE_STEPS = CHANGELOG.slice(0, CHANGELOG.indexOf(`\n## ${LAST_RELEASE}\n`));
+
+/** Leaves out the losses whose last name, such as a flag or a field, the next release's changelog has as code. */
+function withoutUpgradeStep(losses: readonly string[]): readonly string[] {
+  return losses.filter((loss) => !UPGRADE_STEPS.includes(`\`${loss.match(/[\w-]+/g)?.at(-1)}\``));
+}
+
 function hasKind(release: string, kind: string): boolean {
   return Bun.semver.order(release, FIRST_RELEASE[kind] ?? "0.1.0") >= 0;
 }
@@ -48,8 +58,7 @@ function differences(before: unknown, after: unknown, at: string): readonly stri
 }
 
 test("every release in the changelog has recorded data for the compatibility tests", () => {
-  const changelog = readFileSync(join(import.meta.dirname, "..", "..", "CHANGELOG.md"), "utf8");
-  expect(RELEASES.toSorted()).toEqual(changelog.match(/(?<=^## )[\d.]+$/gm)?.toSorted());
+  expect(RELEASES.toSorted()).toEqual(CHANGELOG.match(/(?<=^## )[\d.]+$/gm)?.toSorted());
 });
 
 describe.each(RELEASES)("release %s", (release) => {
@@ -76,8 +85,10 @@ describe.each(RELEASES)("release %s", (release) => {
     expect(steps.length).toBeGreaterThan(7);
     expect(steps.filter((step) => step.kind !== "unchanged")).toEqual([]);
   });
+});
 
-  test("all CLI commands and flags of an earlier release still exist", async () => {
+describe.each([LAST_RELEASE])("programs for release %s", (release) => {
+  test("all CLI commands and flags of the last release still exist", async () => {
     const commands = recordedJson(release, "commands.json") as Readonly<Record<string, readonly string[]>>;
     expect(Object.keys(commands).length).toBeGreaterThan(50);
     const lost: string[] = [];
@@ -88,23 +99,23 @@ describe.each(RELEASES)("release %s", (release) => {
       if ((await cli.run(...command.split(" ").filter(Boolean), "--help")) !== 0) lost.push(command);
       lost.push(...flags.filter((flag) => !cli.stdout.includes(flag)).map((flag) => `${command} ${flag}`));
     }
-    expect(lost).toEqual([]);
+    expect(withoutUpgradeStep(lost)).toEqual([]);
   });
 
-  test("all API operations and fields of an earlier release still exist", async () => {
+  test("all API operations and fields of the last release still exist", async () => {
     const { socketPath } = await openRecorded(release);
     const answer = await fetch("http://davit/v1/openapi.json", { unix: socketPath });
     const document = (await answer.json()) as Document;
-    expect(lostFields(recordedJson(release, "openapi.json") as Document, document)).toEqual([]);
+    expect(withoutUpgradeStep(lostFields(recordedJson(release, "openapi.json") as Document, document))).toEqual([]);
   });
 
-  test("all metrics of an earlier release still exist with the same types", async () => {
+  test("all metrics of the last release still exist with the same types", async () => {
     const { socketPath } = await openRecorded(release);
     const metrics = await (await fetch("http://davit/v1/metrics", { unix: socketPath })).text();
     const lost = (recordedJson(release, "metrics.json") as readonly string[]).filter(
       (metric) => !metrics.includes(`# TYPE ${metric}\n`),
     );
-    expect(lost).toEqual([]);
+    expect(withoutUpgradeStep(lost)).toEqual([]);
   });
 });
 

@@ -4,8 +4,10 @@
 import { CONSENT_HEADER } from "#contract/base/constants.ts";
 import type { DangerView } from "#contract/base/problem.ts";
 import { dangersError } from "#core/base/dangers.ts";
-import type { Danger } from "#core/base/errors.ts";
-import type { Command } from "#core/commands/base/command.ts";
+import type { Danger, DavitError } from "#core/base/errors.ts";
+import type { Command, CommandOutcome } from "#core/commands/base/command.ts";
+import { serviceDangers } from "#core/facts/dangers/service-dangers.ts";
+import type { State } from "#core/model/world.ts";
 import type { Backend } from "../backend/backend.ts";
 import type { Actor } from "./context.ts";
 
@@ -25,15 +27,17 @@ export function hasConsent(actor: Actor, { id }: DangerView): boolean {
 /** The refusal lists all dangers, also those to which the request has agreed. */
 export function requireConsent(backend: Backend, actor: Actor, dangers: readonly Danger[]): void {
   const views = dangers.map((danger) => dangerView(backend, danger));
-  if (views.every((view) => hasConsent(actor, view))) return;
-  const header = `${CONSENT_HEADER}: ${views.map(({ id }) => id).join(",")}`;
-  throw dangersError(views, `to go on anyway, repeat the request with the header ${header}`);
+  if (!views.every((view) => hasConsent(actor, view))) throw refusalFor(views);
+}
+
+export function refusalFor(dangers: readonly DangerView[]): DavitError {
+  return dangersError(dangers, `to go on anyway, repeat the request with their IDs in the header ${CONSENT_HEADER}`);
 }
 
 export function withConsent<Result>(backend: Backend, actor: Actor, command: Command<Result>): Command<Result> {
   return (state, context) => {
     const outcome = command(state, context);
-    requireConsent(backend, actor, outcome.dangers ?? []);
+    requireConsent(backend, actor, dangersIn(state, outcome));
     return outcome;
   };
 }
@@ -45,7 +49,11 @@ export function planOf<Result extends object>(
 ): Result & { readonly dangers?: readonly DangerView[] } {
   return backend.dryRun((state, context) => {
     const outcome = command(state, context);
-    const dangers = (outcome.dangers ?? []).map((danger) => dangerView(backend, danger));
+    const dangers = dangersIn(state, outcome).map((danger) => dangerView(backend, danger));
     return { ...outcome, result: { ...outcome.result, ...(dangers.length > 0 && { dangers }) } };
   });
+}
+
+function dangersIn(state: State, { dangers = [], changes }: CommandOutcome<unknown>): readonly Danger[] {
+  return [...dangers, ...serviceDangers(state, changes)];
 }

@@ -1,16 +1,18 @@
 // Commits a command only after the stacks whose data it gives to new code are backed up. By default the request waits
-// for that. A client that can show progress, or ask its user, says so in a header, and repeats the request afterwards.
+// for that. A client that can show progress says so in a header, and repeats the request afterwards. A backup that has
+// failed is a danger.
 
 import { confinementOfScopes } from "#auth/roles.ts";
 import { BACKUP_FOLLOWED_HEADER } from "#contract/base/constants.ts";
+import type { DangerView } from "#contract/base/problem.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { type NewCode, newCodeIn } from "#core/commands/backups/cluster/new-code.ts";
-import { type BackupAttempt, isAnswered, withUpdateBackup } from "#core/commands/backups/cluster/update-backups.ts";
+import { isAnswered, withUpdateBackup } from "#core/commands/backups/cluster/update-backups.ts";
 import { type Command, unchanged } from "#core/commands/base/command.ts";
-import { notBackedUpWarning } from "#core/facts/cluster/update-backups.ts";
 import type { StackEntry } from "#core/model/cluster/cluster-backup.ts";
-import type { MutationResult } from "../backend/backend.ts";
+import type { Backend, MutationResult } from "../backend/backend.ts";
 import type { Actor } from "./context.ts";
+import { dangerView, hasConsent, refusalFor } from "./dangers.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 
 const WAIT_STEP_MS = 1_000;
@@ -23,23 +25,29 @@ export async function commitAfterBackups<Result>(
   command: Command<Result>,
 ): Promise<MutationResult<Result>> {
   const { clusterBackups: backups } = backend;
-  const givenUp = new Set<string>();
+  const begun = new Set<string>();
   // An earlier backup is that of an interrupted command, and lacks the writes since.
-  const isOwn = actor.hasFollowedBackup === true;
+  const isOwn = (stack: string): boolean => actor.hasFollowedBackup === true || begun.has(stack);
   let found: readonly NewCode[] = [];
   let missing: NewCode | undefined;
+  const needsBackup = (one: NewCode): boolean => {
+    const attempt = backups.updateBackupOf(one.stack);
+    const danger = noBackupDanger(backend, one, troubleFor(actor, attempt?.trouble));
+    if (actor.backup === "skip" || hasConsent(actor, danger)) return false;
+    if (!isOwn(one.stack) || !isAnswered(attempt)) return true;
+    if (attempt?.entry === undefined) throw refusalFor([danger]);
+    return false;
+  };
   const guarded: Command<Result> = (state, context) => {
     const outcome = command(state, context);
     found = newCodeIn(state, outcome.changes, context);
-    const isOpen = ({ stack }: NewCode): boolean =>
-      !givenUp.has(stack) && !(isOwn && isAnswered(backups.updateBackupOf(stack), actor.backup === "report"));
-    missing = actor.backup === "skip" ? undefined : found.find(isOpen);
+    missing = found.find(needsBackup);
     if (missing !== undefined) return unchanged(outcome.result);
     return found.reduce((sum, one) => {
-      const attempt = backups.updateBackupOf(one.stack);
-      const recorded = withUpdateBackup(state, sum, { ...one, made: attempt?.entry }, context);
+      const made = backups.updateBackupOf(one.stack)?.entry;
+      const recorded = withUpdateBackup(state, sum, { ...one, made }, context);
       return actor.backup === undefined
-        ? { ...recorded, result: withWarnings(sum.result, warningsOf(actor, one, attempt)) }
+        ? { ...recorded, result: withWarnings(sum.result, backupWarningsFor(actor, made)) }
         : recorded;
     }, outcome);
   };
@@ -52,12 +60,21 @@ export async function commitAfterBackups<Result>(
     const { stack } = missing;
     // The checks of a confined token's grants have not seen the change yet.
     backups.beginUpdateBackup(isConfined(actor) ? { ...missing, images: [] } : missing);
-    if (actor.backup === "report") throw pendingError(stack);
-    const isRunning = (attempt?: BackupAttempt): boolean => attempt !== undefined && !isAnswered(attempt, false);
-    for (let step = 0; step < MAX_WAIT_STEPS && isRunning(backups.updateBackupOf(stack)); step++)
+    if (actor.backup === "report" || begun.has(stack)) throw pendingError(stack);
+    begun.add(stack);
+    const isRunning = (): boolean => (backups.updateBackupOf(stack) ?? { ageMs: 0 }).ageMs === undefined;
+    for (let step = 0; step < MAX_WAIT_STEPS && isRunning(); step++)
       await backups.waitForUpdateBackup(stack, WAIT_STEP_MS);
-    givenUp.add(stack);
   }
+}
+
+/** The consent is for this code, whatever the reason is. So the request that has it needs no further attempt. */
+function noBackupDanger(backend: Backend, { stack, code }: NewCode, reason = ""): DangerView {
+  const hint = "remove the cause and try again, or add --no-backup";
+  return {
+    ...dangerView(backend, { kind: "no_backup", subject: stack, message: code.join(), hint }),
+    message: `new code would run on the data of ${stack} without a backup, because that has failed: ${reason}`,
+  };
 }
 
 function isConfined({ scopes }: Actor): boolean {
@@ -74,9 +91,7 @@ function pendingError(stack: string): DavitError {
 
 /** The reasons name the repository and the nodes, which a confined token may not know. */
 export function troubleFor(actor: Actor, trouble: string | undefined): string | undefined {
-  return trouble !== undefined && isConfined(actor)
-    ? "the backup has failed or is slow, for a reason that only an admin may read"
-    : trouble;
+  return trouble !== undefined && isConfined(actor) ? "only an admin may read the reason" : trouble;
 }
 
 export function backupWarningsFor(
@@ -86,11 +101,6 @@ export function backupWarningsFor(
   return warnings.length > 0 && isConfined(actor)
     ? ["the backup has a warning, which only an admin may read"]
     : warnings;
-}
-
-function warningsOf(actor: Actor, { stack }: NewCode, attempt: BackupAttempt | undefined): readonly string[] {
-  if (attempt?.entry !== undefined) return backupWarningsFor(actor, attempt.entry);
-  return [notBackedUpWarning(stack, troubleFor(actor, attempt?.trouble) ?? "the request cannot wait any longer")];
 }
 
 /** The results of deployments and of changed services have warnings. */

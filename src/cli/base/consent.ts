@@ -14,7 +14,7 @@ export const YES_FLAG = booleanFlag("do not ask, and agree to the dangers that d
 export type YesFlag = { readonly yes: boolean };
 
 /** Whoever wrote --yes meant their own stack and its data, so only an answer in a terminal agrees to these. */
-const NEED_AN_ANSWER: ReadonlySet<DangerKind> = new Set([]);
+const NEED_AN_ANSWER: ReadonlySet<DangerKind> = new Set(["other_project", "mixed_data"]);
 /** A request is refused again only if the cluster has changed meanwhile. */
 const MAX_REFUSALS = 5;
 
@@ -22,6 +22,8 @@ export class Consent {
   readonly #context: CliContext;
   readonly #flags: { readonly yes?: boolean; readonly dryRun?: boolean };
   readonly #agreed: Danger[] = [];
+  /** A command that names several objects changes one after the other. */
+  #outcome = "nothing was changed";
 
   /** With `dryRun`, dangers are only shown. */
   constructor(context: CliContext, flags: { readonly yes?: boolean; readonly dryRun?: boolean }) {
@@ -41,10 +43,10 @@ export class Consent {
     const asks = this.#context.canPrompt && !yes && !dryRun;
     const takesYes = fresh.every(({ kind }) => !NEED_AN_ANSWER.has(kind));
     if (fresh.length > 0 && !asks && !dryRun && !(yes && takesYes))
-      throw dangersError(fresh, takesYes ? "to go on anyway, add --yes" : undefined);
+      throw dangersError(fresh, takesYes ? "to go on anyway, add --yes" : undefined, this.#outcome);
     for (const { message, hint } of fresh)
       printInfo(this.#context, `danger: ${toSingleLine(message)}${yes && !dryRun ? "" : `\n  hint: ${hint}`}`);
-    if (asks && !(await askYesNo(this.#context, question))) throw new DavitError("conflict", "nothing was changed");
+    if (asks && !(await askYesNo(this.#context, question))) throw new DavitError("conflict", this.#outcome);
     this.#agreed.push(...fresh);
   }
 
@@ -57,11 +59,13 @@ export class Consent {
     await this.confirm(question, dangers);
   }
 
-  /** Sends a request with the consent so far. If the coordinator refuses it for dangers, asks and sends it again. */
+  /** Sends a change with the consent so far. If the coordinator refuses it for dangers, asks and sends it again. */
   async send<Result>(send: (options: ConsentOption) => Promise<Result>): Promise<Result> {
     for (let refusals = 0; ; refusals++) {
       try {
-        return await send({ consent: this.#agreed.flatMap(({ id }) => id ?? []) });
+        const result = await send({ consent: this.#agreed.flatMap(({ id }) => id ?? []) });
+        this.#outcome = "nothing more was changed";
+        return result;
       } catch (error) {
         if (refusals === MAX_REFUSALS || !dangersOf(error).some((danger) => this.#isNew(danger))) throw error;
         await this.require(dangersOf(error));

@@ -12,6 +12,7 @@ import commands from "../../../docs/commands.md" with { type: "text" };
 import compose from "../../../docs/compose.md" with { type: "text" };
 import concepts from "../../../docs/concepts.md" with { type: "text" };
 import coordinatorBackups from "../../../docs/coordinator-backups.md" with { type: "text" };
+import dangers from "../../../docs/dangers.md" with { type: "text" };
 import dashboard from "../../../docs/dashboard.md" with { type: "text" };
 import dockerCli from "../../../docs/docker-cli.md" with { type: "text" };
 import edge from "../../../docs/edge.md" with { type: "text" };
@@ -63,6 +64,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     compose,
     concepts,
     "coordinator-backups": coordinatorBackups,
+    dangers,
     dashboard,
     "docker-cli": dockerCli,
     edge,

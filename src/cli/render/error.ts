@@ -8,7 +8,7 @@ import { wrapLines } from "../base/wrap.ts";
 /** Returns the text for standard error, without a trailing line break. */
 export function renderError(error: unknown, withStack: boolean, columns?: number): string {
   const dangers = dangersOf(error).map(({ message, hint }) => renderDetail({ message: `${message}\nhint: ${hint}` }));
-  const summary = `nothing was changed, because of ${dangers.length === 1 ? "this danger" : "these dangers"}:`;
+  const summary = `${reasonOf(error).split(":")[0]}, because of ${dangers.length === 1 ? "this danger" : "these dangers"}:`;
   const lines = [`davit: ${dangers.length === 0 ? sanitize(reasonOf(error)) : summary}`, ...dangers];
   if (error instanceof DavitError) {
     if (!hasRedundantDetail(error)) lines.push(...error.details.map(renderDetail));

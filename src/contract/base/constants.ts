@@ -208,5 +208,28 @@ export const CONSENT_HEADER = "davit-consent";
 
 /** The kinds of harm that a command may do although its words do not name it. They are part of the public interface. */
 export type DangerKind =
+  /** The stack that has the folder's name was deployed from another project. */
+  | "other_project"
+  /** The Compose file has nothing in common with its stack. */
+  | "stack_replaced"
+  | "other_env_files"
+  /** A line of an env file is gone, and a service has its value. */
+  | "value_lost"
+  | "older_commit"
+  /** An image with an env file or a secret would go to a registry. */
+  | "secret_in_image"
+  /** The backup before an update has failed. */
+  | "no_backup"
+  /** A new volume would start empty, although another cluster has backups of it. */
+  | "backups_not_restored"
+  /** A service would no longer find its data at the path that has it now. */
+  | "data_left_behind"
+  /** A short name on a shared network would lead to another stack. */
+  | "name_leads_elsewhere"
+  | "database_port_public"
+  /** A rollback would undo more than the last deployment, or remove a service with data. */
+  | "rollback_goes_further"
+  /** A rollback with data would leave some data at its newer state. */
+  | "mixed_data"
   /** A replica or a one-off container would be a second server on the directory of a database. */
-  "shared_database";
+  | "shared_database";

@@ -3,6 +3,7 @@
 import { z } from "@hono/zod-openapi";
 import { booleanParam, endpoint } from "../base/endpoint.ts";
 import type { Infer } from "../base/infer.ts";
+import { dangersField } from "../base/problem.ts";
 import { integer, optional, text, timestamp } from "../base/response-fields.ts";
 import { deployStepSchema } from "./stacks.ts";
 
@@ -12,8 +13,10 @@ const updateBackupSchema = z
     stage: z.enum(["none", "running", "done", "failed"]),
     doneBytes: integer,
     totalBytes: integer,
-    /** Why it has failed, or why a script should not wait for it any longer. */
+    /** Why it has failed. */
     trouble: optional(text),
+    /** Why it has not begun yet. */
+    waitsFor: optional(text),
     warnings: z.array(text),
   })
   .openapi("UpdateBackup");
@@ -55,6 +58,7 @@ const planSchema = z
     warnings: z.array(text),
     /** The data that does not go back, each with the reason. */
     staying: z.array(text),
+    dangers: dangersField,
   })
   .openapi("DataRollbackPlan");
 export type DataRollbackPlanView = Infer<typeof planSchema>;

@@ -423,6 +423,8 @@ export const versionSourceSchema = z
     author: z.string().max(200),
     /** True if the working tree had uncommitted changes to tracked files. */
     hasLocalChanges: z.boolean(),
+    /** The branch that was checked out, and the time of the commit. Absent without a branch, and for a shallow clone. */
+    branch: optional(z.strictObject({ name: z.string().max(255), committedAtMs: z.int().min(0) })),
   })
   .openapi("VersionSource");
 /** The Git commit that a deployment comes from. */

@@ -66,10 +66,8 @@ const deploySchema = z
     index: optional(integer),
     /** Set for a preview (a temporary stack): the time at which the stack and its own volumes are removed. */
     expiresAt: optional(timestamp),
-    /** For a rollback: the deployment to which it returns. Absent if it only undoes the last one. */
+    /** For a rollback: the deployment to which it returns. */
     returnsTo: optional(z.object({ number: integer, createdAt: timestamp })),
-    /** For a rollback: what `all=true` would do in addition, in words. Absent if there is nothing. */
-    needsConsent: optional(z.array(text)),
   })
   .openapi("Deploy");
 export type DeployView = Infer<typeof deploySchema>;
@@ -159,6 +157,11 @@ export const deployStack = endpoint("PUT /v1/stacks/{name}", {
   query: z.strictObject({
     pull: booleanParam("update the services whose tag has a newer image in its registry"),
     partial: booleanParam("deploy only the services in the body, and remove nothing"),
+    keepServices: z
+      .string()
+      .max(65_536)
+      .optional()
+      .openapi({ description: "names of services that stay although the body lacks them, separated by commas" }),
     dryRun: booleanParam("only show the plan"),
     allowSharedDatabase: sharedDatabaseParam,
     expiresIn: z
@@ -181,7 +184,7 @@ export const rollbackStack = endpoint("POST /v1/stacks/{name}/rollback", {
   access: "deploy",
   ifMatch: true,
   query: z.strictObject({
-    all: booleanParam("also undo earlier changes to other services, and remove added services that have data"),
+    all: booleanParam("agree to undo earlier changes to other services, and to remove added services that have data"),
     dryRun: booleanParam("only show the plan"),
   }),
   answer: deploySchema,

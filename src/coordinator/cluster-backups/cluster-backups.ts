@@ -17,16 +17,17 @@ import { ClusterBackupController, type ClusterBackupInput } from "./cluster-back
 import { DataRollbackController, type DataRollbackInput } from "./data-rollback-controller.ts";
 import { RebuildController, type RebuildInput } from "./rebuild-controller.ts";
 import { UpdateBackupController } from "./update-backup-controller.ts";
+import { REMOVAL_STEP } from "./write-index.ts";
+
+type Input = Omit<ClusterBackupInput, "unrecordedSnapshots"> & RebuildInput & DataRollbackInput;
 
 export function createClusterBackups(
   context: ControllerContext,
-  input: Omit<ClusterBackupInput, "unrecordedSnapshots"> & RebuildInput & DataRollbackInput,
+  input: Input,
 ): { readonly backend: ClusterBackupBackend; readonly controllers: readonly Controller[] } {
   const { queue, worldOf } = context;
   const { client } = input;
-  const updates = new UpdateBackupController(context, input);
-  const unrecordedSnapshots = (): readonly string[] | undefined => updates.unrecordedSnapshots;
-  const backups = new ClusterBackupController(context, { ...input, unrecordedSnapshots });
+  const { backups, updates } = createWriters(context, input);
   const rebuild = new RebuildController(context, input);
   const targetOf = (settings: RepositorySettings, label: string): BackupTarget => {
     const index = chooseIndexNode(worldOf(queue.state), settings.repository);
@@ -77,6 +78,18 @@ export function createClusterBackups(
     },
   };
   return { backend, controllers: [backups, rebuild, updates, new DataRollbackController(context, input)] };
+}
+
+/** Both write to the repository, and old backups are removed only while no update is being backed up. */
+function createWriters(
+  context: ControllerContext,
+  input: Input,
+): { readonly backups: ClusterBackupController; readonly updates: UpdateBackupController } {
+  const isRemovingBackups = (): boolean => backups.activity?.step === REMOVAL_STEP;
+  const updates = new UpdateBackupController(context, { ...input, isRemovingBackups });
+  const unrecordedSnapshots = (): readonly string[] | undefined => updates.unrecordedSnapshots;
+  const backups = new ClusterBackupController(context, { ...input, unrecordedSnapshots });
+  return { backups, updates };
 }
 
 function updateBackendOf(updates: UpdateBackupController): UpdateBackupBackend {

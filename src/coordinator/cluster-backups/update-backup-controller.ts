@@ -8,6 +8,7 @@ import type { NewCode } from "#core/commands/backups/cluster/new-code.ts";
 import {
   chooseIndexNode,
   dataByStack,
+  findAbsentNode,
   isStillValid,
   planStack,
   type StackPlan,
@@ -27,9 +28,12 @@ import { backUpStack } from "./back-up-stack.ts";
 import { listRepository } from "./client.ts";
 import type { ClusterBackupInput } from "./cluster-backup-controller.ts";
 
-/** A broken backup server must not block an urgent fix. */
-const SILENT_AFTER_MS = 10_000;
-const SLOW_AFTER_MS = 120_000;
+/** A node may be reconnecting, as after a restart of the coordinator or a power cut. */
+const NODE_WAIT_MS = 30_000;
+/** restic tries an unreachable server for a quarter of an hour. A slow one lists its snapshots well within this time. */
+const SILENT_AFTER_MS = 60_000;
+/** A command that dumps a database shows no progress. */
+const STALLED_AFTER_MS = 1_800_000;
 /** A result waits this long for a user who is being asked. */
 const FORGET_AFTER_MS = 3_600_000;
 const CHECK_INTERVAL_MS = 1_000;
@@ -39,13 +43,17 @@ export type UpdateBackupInput = Pick<
   "client" | "slots" | "commandContext" | "decrypt" | "recoveryKey"
 > & {
   readonly store: Pick<VolumeStoreClient, "prepareImage">;
+  /** The removal of old backups locks the repository. */
+  readonly isRemovingBackups: () => boolean;
 };
 
 type Attempt = Pick<StackEntry, "versions"> & {
-  readonly startedMs: number;
   readonly abort: AbortController;
   readonly ended: PromiseWithResolvers<void>;
+  waitsFor?: string | undefined;
   progress?: BackupProgress;
+  /** When the work began, or last made progress. */
+  progressMs?: number;
   /** Set while the repository has not answered. */
   askedMs?: number | undefined;
   result?: { readonly endedMs: number; readonly entry?: StackEntry; readonly failure?: string };
@@ -61,8 +69,12 @@ export class UpdateBackupController extends Controller {
   }
 
   protected override reconcile(): NextRunMs {
-    for (const [stack, { result }] of this.#attempts)
-      if (this.attemptOf(stack) === undefined || this.#since(result?.endedMs) > FORGET_AFTER_MS) this.end(stack);
+    for (const [stack, attempt] of this.#attempts) {
+      if (this.attemptOf(stack) === undefined || this.#since(attempt.result?.endedMs) > FORGET_AFTER_MS)
+        this.end(stack);
+      const stall = this.#stallOf(attempt);
+      if (stall !== undefined) this.#fail(stack, attempt, stall);
+    }
     return this.#attempts.size === 0 ? undefined : CHECK_INTERVAL_MS;
   }
 
@@ -76,7 +88,7 @@ export class UpdateBackupController extends Controller {
     const attempt = this.#attempts.get(stack);
     if (attempt === undefined || !hasSameVersions(this.context.queue.state, stack, attempt)) return undefined;
     const { versions, progress = { doneBytes: 0, totalBytes: 0 }, result } = attempt;
-    if (result === undefined) return { versions, ...progress, trouble: this.#delayOf(attempt) };
+    if (result === undefined) return { versions, ...progress, waitsFor: attempt.waitsFor };
     return { versions, ...progress, trouble: result.failure, ageMs: this.#since(result.endedMs), entry: result.entry };
   }
 
@@ -90,13 +102,12 @@ export class UpdateBackupController extends Controller {
 
   /** Joins an attempt that is running. The nodes fetch the new images meanwhile. */
   begin({ stack, images }: NewCode): void {
-    const { queue, clock } = this.context;
+    const { queue } = this.context;
     const known = this.attemptOf(stack);
     if (this.isStopped || (known !== undefined && known.ageMs === undefined)) return;
     this.end(stack);
     const attempt: Attempt = {
       versions: servicesOfStack(queue.state, stack).map(({ id, version }) => ({ id, version })),
-      startedMs: clock.bootMs(),
       abort: new AbortController(),
       ended: Promise.withResolvers(),
     };
@@ -130,29 +141,48 @@ export class UpdateBackupController extends Controller {
     return bootMs === undefined ? 0 : this.context.clock.bootMs() - bootMs;
   }
 
-  #delayOf({ startedMs, askedMs }: Attempt): string | undefined {
+  #stallOf({ askedMs, progressMs }: Attempt): string | undefined {
     if (this.#since(askedMs) >= SILENT_AFTER_MS)
       return `the repository has not answered for ${SILENT_AFTER_MS / 1_000} s`;
-    return this.#since(startedMs) >= SLOW_AFTER_MS
-      ? `the backup needs more than ${SLOW_AFTER_MS / 60_000} minutes`
+    return this.#since(progressMs) >= STALLED_AFTER_MS
+      ? `it has made no progress for ${STALLED_AFTER_MS / 60_000} minutes`
       : undefined;
   }
 
   async #run(stack: string, attempt: Attempt): Promise<void> {
-    const { queue, clock, log } = this.context;
+    const { queue, clock } = this.context;
     try {
       const backup = clusterBackupOf(queue.state);
       if (backup === undefined) throw new Error("the cluster is no longer backed up");
+      await this.#waitForTurn(stack, backup, attempt);
+      attempt.progressMs = clock.bootMs();
       // Both need a second to open the repository, and so they do that at the same time.
       const [entry] = await Promise.all([this.#backUp(stack, backup, attempt), this.#checkRepository(backup, attempt)]);
-      attempt.result = { endedMs: clock.bootMs(), entry };
+      attempt.result ??= { endedMs: clock.bootMs(), entry };
+      attempt.ended.resolve();
     } catch (error) {
-      const failure = reasonOf(error);
-      if (!attempt.abort.signal.aborted) log.warn("the backup before an update failed", { stack, reason: failure });
-      attempt.result = { endedMs: clock.bootMs(), failure };
-      attempt.abort.abort();
+      this.#fail(stack, attempt, reasonOf(error));
     }
+  }
+
+  #fail(stack: string, attempt: Attempt, failure: string): void {
+    const { clock, log } = this.context;
+    if (attempt.result !== undefined) return;
+    if (!attempt.abort.signal.aborted) log.warn("the backup before an update failed", { stack, reason: failure });
+    attempt.result = { endedMs: clock.bootMs(), failure };
+    attempt.abort.abort();
     attempt.ended.resolve();
+  }
+
+  async #waitForTurn(stack: string, backup: ClusterBackup, attempt: Attempt): Promise<void> {
+    const { queue, clock, worldOf } = this.context;
+    for (const startedMs = clock.bootMs(); ; await clock.sleep(CHECK_INTERVAL_MS)) {
+      attempt.abort.signal.throwIfAborted();
+      const absence = findAbsentNode(worldOf(queue.state), stack, backup);
+      const removal = this.#input.isRemovingBackups() ? "old backups are being removed" : undefined;
+      attempt.waitsFor = (this.#since(startedMs) < NODE_WAIT_MS ? absence : undefined) ?? removal;
+      if (attempt.waitsFor === undefined) return;
+    }
   }
 
   async #checkRepository(backup: ClusterBackup, attempt: Attempt): Promise<void> {
@@ -192,7 +222,10 @@ export class UpdateBackupController extends Controller {
         targetOf: (node, label) => this.#targetOf(backup, attempt, node, label),
         newId: commandContext().newId,
         nowMs: () => clock.nowMs(),
-        onProgress: (progress) => void (attempt.progress = progress),
+        onProgress: (progress) => {
+          if (progress.doneBytes !== attempt.progress?.doneBytes) attempt.progressMs = clock.bootMs();
+          attempt.progress = progress;
+        },
       }),
     );
     if (!isStillValid(plan, this.#plan(stack, backup))) throw new Error("it was changed during its backup");

@@ -39,6 +39,8 @@ export type IndexInput = {
   readonly nowMs: () => number;
 };
 
+export const REMOVAL_STEP = "the removal of old backups";
+
 /** Returns the warnings. */
 export async function writeIndex(input: IndexInput): Promise<readonly string[]> {
   const { client, queue, run, targetOf, list, onStep } = input;
@@ -61,7 +63,7 @@ export async function writeIndex(input: IndexInput): Promise<readonly string[]> 
   const expired =
     unrecorded === undefined ? [] : expiredSnapshots(after, [...unrecorded, ...updateSnapshotsOf(queue.state)]);
   if (expired.length === 0) return warnings;
-  onStep("the removal of old backups");
+  onStep(REMOVAL_STEP);
   try {
     await (await client.open(targetOf(INDEX_LABEL))).run("removeSnapshots", { snapshots: expired });
     return warnings;

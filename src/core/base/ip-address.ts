@@ -84,6 +84,15 @@ export function isPrivateIpv4(text: string): boolean {
   return ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"].some((network) => overlaps(text, network));
 }
 
+/** IPv4 networks that the internet does not reach, besides those of RFC 1918. VPNs such as Tailscale use the third. */
+const LOCAL_IPV4: readonly string[] = ["127.0.0.0/8", "169.254.0.0/16", "100.64.0.0/10"];
+
+/** Whether the internet may reach the address. False for a host name. */
+export function isPublicAddress(text: string): boolean {
+  if (!isIpv4(text)) return overlaps(text, "2000::/3");
+  return !isPrivateIpv4(text) && !LOCAL_IPV4.some((network) => overlaps(text, network));
+}
+
 /** Whether two networks or addresses have an address in common. Invalid text overlaps nothing. */
 export function overlaps(left: string, right: string): boolean {
   const [a, b] = [parseNetwork(left), parseNetwork(right)];

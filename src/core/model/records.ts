@@ -636,6 +636,8 @@ export type NodeStatus = {
   readonly listeners?: readonly Listener[];
   /** Where the host has mounted network file systems. Agents before davit 0.4.0 do not report this. */
   readonly networkMounts?: readonly string[];
+  /** Set if an interface of the host has an address that the internet may reach. Agents of 0.6.0 do not report this. */
+  readonly hasPublicAddress?: true;
   /** The node's WireGuard public key in base64. The private key never leaves the node. */
   readonly meshKey?: string;
   /** Of an edge node: the gateways of its routes with which it has completed a WireGuard handshake. */

@@ -27,7 +27,7 @@ export function deploymentProblems(state: State, nowMs: number): readonly Cluste
         : (servicesOfStack(state, stack).find(({ name }) => failedServices.includes(name)) ?? stuck);
     if (service === undefined) return [];
     const canRollBack = (deploymentToReturnTo(history)?.number ?? Infinity) < number;
-    const needsConsent = canRollBack && (rollbackGoalOf(state, history, false)?.keptChanges.length ?? 0) > 0;
+    const needsConsent = canRollBack && (rollbackGoalOf(state, history)?.earlierChanges.length ?? 0) > 0;
     const undo = dataRollbackAdvice(state, stack);
     return createProblem(subjectOf("service", service), {
       kind: "deployment_failed",

@@ -16,7 +16,7 @@ import type { StoredVote, VoteAction } from "../pair/vote-store.ts";
  * The protocol version of this build. It increases with each feature that older agents would misread (see
  * model/features.ts). An agent reports its own version in `NodeStatus.protocol`.
  */
-export const PROTOCOL_VERSION = 11;
+export const PROTOCOL_VERSION = 12;
 /**
  * The version of the handshake. Both sides refuse any other. It changes only if sessions with older versions become
  * impossible.

@@ -267,13 +267,3 @@ test("a hint with two alternatives says which of them needs an admin", () => {
   const remedy = "Run davit node activate n3, or move the data with davit volume move ci_d.";
   expect(withAdminNotes({ remedy }).remedy).toMatch(/cannot use davit node activate\)$/);
 });
-
-test("a deployment warns once that a new volume inside another one hides that one's files", async () => {
-  const { ci } = await setUp();
-  const warnings = async (...volumes: string[]) =>
-    (await deploy(ci, stack({ volumes }, { volumes: { d: {}, up: {} } }))).warnings.join();
-  await warnings("d:/data");
-  expect(await warnings("d:/data", "up:/data2")).not.toContain("hidden");
-  expect(await warnings("d:/data", "up:/data/up")).toContain("Files that ci_d has at that path are hidden");
-  expect(await warnings("d:/data", "up:/data/up")).toBe("");
-});

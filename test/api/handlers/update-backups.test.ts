@@ -3,6 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { BACKUP_FOLLOWED_HEADER, BACKUP_HEADER } from "#contract/base/constants.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
+import { dangersOf } from "#core/base/dangers.ts";
 import { backedUpShop, composeStack, on, shopServices } from "#test/fakes/backed-up-cluster.ts";
 import { confinedTo } from "../confined/set-up.ts";
 import { deploy, refusal, serve } from "../serving.ts";
@@ -42,14 +43,24 @@ describe("the backup before an update", () => {
     expect(repository.updateBackupOf("shop")).toBeUndefined();
   });
 
-  test.each(["error", "delay"] as const)("by default a request goes on with a warning after its %s", async (field) => {
-    const { put, backupEvents, repository } = await serveShop();
+  test.each([
+    ["error", "no_backup"],
+    ["delay", "backup_pending"],
+  ] as const)("by default a request changes nothing after its %s", async (field, kind) => {
+    const { put, image, backupEvents, repository } = await serveShop();
     repository[field] = "the cause";
-    expect(await put()).toMatchObject({
-      status: 200,
-      warnings: ["shop is not backed up before this update: the cause"],
-    });
-    expect([backupEvents(), repository.updateBackupOf("shop")]).toEqual([["stack.not_backed_up"], undefined]);
+    expect(await put()).toMatchObject({ status: 409, kind });
+    expect([await image(), backupEvents()]).toEqual(["web:v1", []]);
+  });
+
+  test("consent to a failed backup covers only the code that was refused", async () => {
+    const { put, client, shop, backupEvents, repository } = await serveShop();
+    repository.error = "the cause";
+    const consent = (await put()).dangers?.map(({ id }) => id) ?? [];
+    const send = (version: string) => client("PUT /v1/stacks/{name}", { ...SHOP, body: shop(version) }, { consent });
+    expect((await refusal(send("v3"))).kind).toBe("no_backup");
+    await send("v2");
+    expect(backupEvents()).toEqual(["stack.not_backed_up"]);
   });
 
   test("a dry run, an unknown header and skip all begin none, and only skip deploys", async () => {
@@ -78,13 +89,14 @@ describe("the backup before an update", () => {
     expect(repository.updates).toHaveLength(2);
   });
 
-  test("with report, a request after a failed backup begins another one", async () => {
+  test("with report, a failed backup is a danger, and a new request begins another one", async () => {
     const { put, client, repository } = await serveShop();
     repository.error = "the cause";
     await put("report");
     const view = await client("GET /v1/stacks/{name}/update-backup", SHOP);
     expect(view).toMatchObject({ stage: "failed", trouble: "the cause" });
-    expect([(await put("report", "", true)).status, repository.updates.length]).toEqual([409, 2]);
+    expect(await put("report", "", true)).toMatchObject({ status: 409, kind: "no_backup" });
+    expect([(await put("report")).status, repository.updates.length]).toEqual([409, 2]);
   });
 
   test("an update of one service is backed up too", async () => {
@@ -106,13 +118,14 @@ describe("the backup before an update", () => {
     if (field === "error") repository.error = text;
     else repository.warnings.set("shop", text);
     const views: unknown[] = [];
-    const backup = async (_: string, read: () => Promise<unknown>) => views.push(await read()) > 0;
-    await ci("PUT /v1/stacks/{name}", { ...SHOP, body: shop("v2") }, { backup });
-    views.push((await deploy(ci, shop("v3"))).warnings);
-    expect(views.map((view) => JSON.stringify(view).includes("only an admin may read"))).toEqual([true, true]);
+    const backup = async (_: string, read: () => Promise<unknown>) => void views.push(await read());
+    const answer = await ci("PUT /v1/stacks/{name}", { ...SHOP, body: shop("v2") }, { backup }).catch(dangersOf);
+    if (field === "error") views.push(answer);
+    expect(views).not.toEqual([]);
+    for (const view of views) expect(JSON.stringify(view)).toContain("only an admin may read");
     views.push(await ci("GET /v1/stacks/{name}/deployments", SHOP), serving.backend.history);
     expect(JSON.stringify(views)).not.toMatch(/nas/);
-    expect(repository.updates.map(({ images }) => images)).toEqual([[], []]);
+    expect(repository.updates.map(({ images }) => images)).toEqual([[]]);
   });
 });
 

@@ -66,14 +66,12 @@ describe("misleading results", () => {
     expect(cli.stdout).toBe("stack shop has no jobs\n");
   });
 
-  test("deploying a Compose file without active services creates no stack, and warns before removing the services of an existing stack", async () => {
+  test("deploying a Compose file without active services creates no stack, and removes no service of an existing one", async () => {
     const cli = await cliWith("name: shop\nservices: {web: {image: web, profiles: [dev]}}\n");
     expect(await cli.run("deploy", "--dry-run")).toBe(2);
     expect(cli.stderr).toContain("cannot deploy shop: no service is active: web needs --profile dev\n");
     expect(await cli.run("deploy", "--profile", "dev", "--detach")).toBe(0);
-    expect(await cli.run("deploy", "--dry-run")).toBe(0);
-    expect(cli.stderr).toContain("warning: no service is active: web needs --profile dev. This removes");
-    expect(cli.stdout).toContain("- service shop_web");
+    expect(await cli.run("deploy")).toBe(2);
   });
 
   test("a service update without changes reports that there is nothing to change", async () => {

@@ -1,4 +1,4 @@
-// Tests when the backup before an update counts as silent, slow or failed, and that old backups are removed around it.
+// Tests when the backup before an update waits or fails, and that old backups are removed around it.
 
 import { expect, onTestFinished, test } from "vitest";
 import type { ClusterBackupClient } from "#coordinator/cluster-backups/client.ts";
@@ -11,6 +11,7 @@ import { requestBackup } from "#core/commands/backups/cluster/settings.ts";
 import { isAnswered, updateSnapshotsOf } from "#core/commands/backups/cluster/update-backups.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import type { ListedSnapshot } from "#core/model/cluster/cluster-backup.ts";
+import type { BackupProgress } from "#core/model/volumes/volume-backup.ts";
 import { BackedUpCluster, composeStack, on, REPOSITORY } from "#test/fakes/backed-up-cluster.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
@@ -26,7 +27,13 @@ function setUp(takesMs: { open?: number; listRepository?: number; createSnapshot
   model.setBackup();
   const clock = new FakeClock();
   const context = controllerContext(clock, model);
-  const repository = { listing: [] as ListedSnapshot[], removed: [] as string[], signals: [] as AbortSignal[] };
+  const repository = {
+    listing: [] as ListedSnapshot[],
+    removed: [] as string[],
+    signals: [] as AbortSignal[],
+    isRemoving: false,
+    report: (_progress: BackupProgress): void => undefined,
+  };
   const wait = async (name: keyof typeof takesMs) => takesMs[name] && (await clock.sleep(takesMs[name]));
   const operations = {
     listRepository: () => wait("listRepository").then(() => repository.listing),
@@ -35,7 +42,8 @@ function setUp(takesMs: { open?: number; listRepository?: number; createSnapshot
   };
   const client = {
     inspect: async () => ({ kind: "folder", diskBytes: 1, isEmpty: false }),
-    open: async ({ signal }: { signal?: AbortSignal }) => {
+    open: async ({ signal, onProgress }: { signal?: AbortSignal; onProgress?: typeof repository.report }) => {
+      if (onProgress) repository.report = onProgress;
       if (signal) repository.signals.push(signal);
       await wait("open");
       return { run: async (name: keyof typeof operations, input: never) => operations[name](input) };
@@ -49,6 +57,7 @@ function setUp(takesMs: { open?: number; listRepository?: number; createSnapshot
     ...KEYS,
     client,
     slots: new NodeSlots(),
+    isRemovingBackups: () => repository.isRemoving,
     commandContext: () => commandContext(clock.nowMs(), "update"),
     store: { prepareImage: () => Promise.reject(new Error("no such image")) },
   });
@@ -79,30 +88,56 @@ function setUp(takesMs: { open?: number; listRepository?: number; createSnapshot
   return { model, controller, repository, after, removedByRun, update };
 }
 
-test("a repository counts as silent after 10 s, and the backup is still used if it answers later", async () => {
-  const { controller, after } = setUp({ listRepository: 15_000 });
+const MADE = { trouble: undefined, entry: { data: [{ snapshot: "made" }] } };
+
+test.each([
+  ["listRepository", 59_000, MADE],
+  ["listRepository", 70_000, { trouble: "the repository has not answered for 60 s", entry: undefined }],
+  ["createSnapshot", 1_790_000, MADE],
+  ["createSnapshot", 1_810_000, { trouble: "it has made no progress for 30 minutes", entry: undefined }],
+])("a backup whose step %s takes %i ms ends with %j", async (step, takesMs, result) => {
+  const { controller, after } = setUp({ [step]: takesMs });
   controller.begin(NEW_CODE);
-  expect((await after(9_999))?.trouble).toBeUndefined();
-  expect((await after(1))?.trouble).toBe("the repository has not answered for 10 s");
-  expect(await after(5_000)).toMatchObject({ trouble: undefined, entry: { data: [{ snapshot: "made" }] } });
+  expect(await after(takesMs + 1_000)).toMatchObject(result);
 });
 
-test.each(["open", "createSnapshot"])(
-  "a backup whose step %s takes long counts as slow after two minutes",
-  async (step) => {
-    const { controller, after } = setUp({ [step]: 600_000 });
-    controller.begin(NEW_CODE);
-    expect((await after(119_999))?.trouble).toBeUndefined();
-    expect((await after(1))?.trouble).toBe("the backup needs more than 2 minutes");
-  },
-);
+test("a backup waits as long as it makes progress", async () => {
+  const { controller, after, repository } = setUp({ createSnapshot: 3_000_000 });
+  controller.begin(NEW_CODE);
+  await after(1_500_000);
+  repository.report({ doneBytes: 1, totalBytes: 2 });
+  expect(await after(1_501_000)).toMatchObject(MADE);
+});
+
+test.each([
+  [20_000, MADE],
+  [40_000, { trouble: expect.stringContaining("does not answer") }],
+])("a backup whose node reconnects after %i ms ends with %j", async (awayMs, result) => {
+  const { controller, after, model } = setUp();
+  const ids = [...model.state.node.values()].map(({ id }) => id);
+  for (const id of ids) model.presence.set(id, "silent");
+  controller.begin(NEW_CODE);
+  expect((await after(1_000))?.waitsFor).toContain("does not answer");
+  await after(awayMs);
+  for (const id of ids) model.presence.set(id, "ready");
+  expect(await after(2_000)).toMatchObject(result);
+});
+
+test("a backup waits for the removal of old backups, which locks the repository", async () => {
+  const { controller, after, repository } = setUp();
+  repository.isRemoving = true;
+  controller.begin(NEW_CODE);
+  expect([(await after(3_000_000))?.waitsFor, repository.signals]).toEqual(["old backups are being removed", []]);
+  repository.isRemoving = false;
+  expect(await after(1_000)).toMatchObject(MADE);
+});
 
 test("a second update joins the running backup, and its end cancels the work on the nodes", async () => {
   const { controller, after, repository } = setUp({ createSnapshot: 600_000 });
   controller.begin(NEW_CODE);
   await after(60_000);
   controller.begin(NEW_CODE);
-  expect((await after(60_000))?.trouble).toContain("2 minutes");
+  expect([(await after(0))?.ageMs, new Set(repository.signals).size]).toEqual([undefined, 1]);
   controller.end("shop");
   expect([await after(0), [...new Set(repository.signals)].map(({ aborted }) => aborted)]).toEqual([undefined, [true]]);
 });
@@ -111,7 +146,7 @@ test("a result serves an update for 30 s, and is forgotten after an hour", async
   const { controller, after } = setUp();
   controller.begin(NEW_CODE);
   await controller.waitFor("shop", 1_000);
-  expect([isAnswered(await after(30_000), true), isAnswered(await after(1), true)]).toEqual([true, false]);
+  expect([isAnswered(await after(30_000)), isAnswered(await after(1))]).toEqual([true, false]);
   expect(await after(3_600_000)).toBeUndefined();
 });
 

@@ -15,9 +15,9 @@ import type { SimContainer } from "../fakes/machine-engine.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import { BaseObserver } from "../world/simulation.ts";
-import { contentOf, deploymentsOf, finalServicesOf, isBroken, specOf, volumesOf } from "./stack-facts.ts";
+import { contentOf, deploymentsOf, finalServicesOf, isBroken, specOf } from "./stack-facts.ts";
 
-type Rollback = { readonly record: Deployment; readonly target: Deployment; readonly hasConsent: boolean };
+type Rollback = { readonly record: Deployment; readonly target: Deployment };
 
 /** `contents` has what the containers of each service must be made of, by the service's ID. */
 type Goal = Rollback & { readonly contents: ReadonlyMap<string, string> };
@@ -56,7 +56,7 @@ export class RollbackChecks extends BaseObserver {
     );
   }
 
-  watch<Result>(rollback: Command<Result>, hasConsent: boolean): Command<Result> {
+  watch<Result>(rollback: Command<Result>): Command<Result> {
     return (before, context) => {
       const outcome = rollback(before, context);
       const history = deploymentsOf(stateAfter(before, outcome.changes));
@@ -64,14 +64,12 @@ export class RollbackChecks extends BaseObserver {
       if (record === undefined || first === undefined || before.deployment.has(record.id)) return outcome;
       const undone = history.findLastIndex(({ isRollback }) => isRollback !== true);
       const target = history.slice(0, Math.max(0, undone)).findLast((one) => one.outcome === "succeeded");
-      if (this.#findings.exempts("R2 one step without consent", !hasConsent && record.returnsTo === undefined))
-        return outcome;
       this.#findings.check(
         "R2 last good deployment",
         record.returnsTo === target?.number,
         () => `a rollback returns to deployment ${record.returnsTo}, and the last good one is ${target?.number}`,
       );
-      if (target !== undefined) this.#commanded.set(first, { record, target, hasConsent });
+      if (target !== undefined) this.#commanded.set(first, { record, target });
       return outcome;
     };
   }
@@ -164,7 +162,7 @@ export class RollbackChecks extends BaseObserver {
   #checkGoal(
     name: "R1 when it succeeds" | "R1 steady state",
     state: State,
-    { target, contents, hasConsent }: Goal,
+    { target, contents }: Goal,
     containers: readonly SimContainer[],
   ): void {
     // A service that was leaving then is needed only as long as its successor does not work.
@@ -175,8 +173,7 @@ export class RollbackChecks extends BaseObserver {
     const wrong = containers.flatMap(({ name: container, labels, request }) => {
       const [wanted, found] = [contents.get(labels["davit.service.id"] ?? ""), contentOf(request?.task.container)];
       if (wanted !== undefined) return found === wanted ? [] : `${container} runs ${found}, not ${wanted}`;
-      const mayStay = !hasConsent && volumesOf(request?.task.container).length > 0;
-      return this.#findings.exempts("R1 added data without consent", mayStay) ? [] : `${container} is no part of it`;
+      return `${container} is no part of it`;
     });
     this.#findings.check(
       name,

@@ -1,6 +1,7 @@
 // Simulates the owner of an application, who deploys its releases and rolls them back with the real commands. The owner
 // mostly waits for the outcome of a deployment, but not always.
 
+import { dangersError } from "#core/base/dangers.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
@@ -73,9 +74,15 @@ export class StackOwner {
     this.deploy(this.#generator.mended(this.#release, (image) => !isWorkingImage(image)));
   }
 
+  /** Without consent, a rollback that has a danger changes nothing, as in the API. */
   rollBack(hasConsent: boolean): void {
     const what = `roll back ${STACK} ${hasConsent ? "with" : "without"} consent`;
-    this.#run(what, this.#checks.rollbacks.watch(rollbackStack(STACK, hasConsent), hasConsent));
+    const command: Command<unknown> = (state, context) => {
+      const outcome = rollbackStack(STACK, hasConsent)(state, context);
+      if (outcome.dangers?.length) throw dangersError(outcome.dangers, undefined);
+      return outcome;
+    };
+    this.#run(what, this.#checks.rollbacks.watch(command));
   }
 
   #run(what: string, command: Command<unknown>): void {

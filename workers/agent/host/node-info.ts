@@ -2,6 +2,8 @@
 // The container engine's info is cached and refreshed periodically, so that no session with the coordinator waits for
 // a hanging engine. The other facts are read each time.
 
+import { networkInterfaces } from "node:os";
+import { isPublicAddress } from "#core/base/ip-address.ts";
 import type { Welcome } from "#core/protocol/frames.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { ContainerEngine, EngineInfo } from "#ports/container-engine.ts";
@@ -66,6 +68,7 @@ export class NodeInfoReader {
     const info = this.#info;
     const davitPorts = this.#getDavitPorts();
     const sockets = readListeners();
+    const addresses = Object.values(networkInterfaces()).flatMap((entries = []) => entries);
     return {
       ...this.#staticInfo,
       engineVersion: info?.version ?? "",
@@ -76,6 +79,7 @@ export class NodeInfoReader {
       listening: listeningPorts(davitPorts, sockets),
       listeners: this.#listeners.read(davitPorts, sockets),
       networkMounts: readNetworkMounts(),
+      ...(addresses.some(({ address }) => isPublicAddress(address)) && { hasPublicAddress: true }),
     };
   }
 

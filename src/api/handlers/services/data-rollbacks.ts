@@ -1,6 +1,6 @@
 // Handles the API endpoints for the backup before an update, and for the rollback of a stack with its data.
 
-import { isAllowed } from "#auth/roles.ts";
+import { confinementOfScopes, isAllowed } from "#auth/roles.ts";
 import type * as contract from "#contract/services/data-rollbacks.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
@@ -11,6 +11,7 @@ import { servicesOfStack } from "#core/facts/cluster/deployments.ts";
 import type { DataRollback } from "#core/model/cluster/data-rollback.ts";
 import type { State, World } from "#core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
+import { planOf } from "../../server/dangers.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { backupWarningsFor, troubleFor } from "../../server/update-backups.ts";
 import { toIsoTime } from "../../views/base/view-helpers.ts";
@@ -27,13 +28,14 @@ export function dataRollbackHandlers(deps: ApiDependencies): Handlers<typeof con
       await backend.clusterBackups.waitForUpdateBackup(name, BACKUP_WAIT_MS);
       const attempt = backend.clusterBackups.updateBackupOf(name);
       if (attempt === undefined) return { stage: "none", doneBytes: 0, totalBytes: 0, warnings: [] };
-      const { doneBytes, totalBytes, ageMs, entry, trouble } = attempt;
+      const { doneBytes, totalBytes, ageMs, entry, trouble, waitsFor } = attempt;
       const stage = ageMs === undefined ? "running" : entry === undefined ? "failed" : "done";
       return {
         stage,
         doneBytes,
         totalBytes,
         ...optionalField("trouble", troubleFor(actor, trouble)),
+        ...optionalField("waitsFor", confinementOfScopes(actor.scopes) === undefined ? waitsFor : undefined),
         warnings: backupWarningsFor(actor, entry),
       };
     },
@@ -55,11 +57,11 @@ export function dataRollbackHandlers(deps: ApiDependencies): Handlers<typeof con
         include,
         snapshot,
         backupId: backup,
-        allowsStaying: allowNewerData || isDryRun,
+        allowsStaying: allowNewerData,
         worldOf,
       });
       const { rollback, ...plan } = isDryRun
-        ? backend.dryRun(command)
+        ? planOf(backend, command)
         : (await mutate(deps, actor, "stack.rollback_data", command, name)).result;
       return { ...plan, rollback: viewOf(backend.world(), rollback) };
     },

@@ -96,10 +96,11 @@ function deployHandler(
       throw new DavitError("invalid_input", `cannot deploy ${name}: the specification names stack '${body.name}'`);
     requireStackAccess(deps, actor, "stack.deploy", name);
     const { secrets = [], source, project: _project, inputs: _inputs, ...spec } = body;
-    const deploy = (query.partial === true ? deployPartOfStack : deployStack)(
-      spec,
-      encryptSecrets(backend, `deploy ${name}`, secrets),
-    );
+    const values = encryptSecrets(backend, `deploy ${name}`, secrets);
+    const deploy =
+      query.partial === true
+        ? deployPartOfStack(spec, values)
+        : deployStack(spec, values, query.keepServices?.split(","));
     const isDryRun = query.dryRun === true;
     const { existingData, warnings: dataWarnings } = await findExistingData(deps, actor, spec.volumes, isDryRun);
     if (!isDryRun) await checkNotInUse(deps, actor, existingData);
@@ -160,17 +161,14 @@ async function rollBack(
   requireStackAccess(deps, actor, "stack.rollback", name);
   const command = ifStackUnchanged(name, ifMatch, withUpdateOrders(deps.backend.world(), rollbackStack(name, all)));
   const { result, revision } = dryRun
-    ? { result: deps.backend.dryRun(command), revision: deps.backend.revision() }
+    ? { result: planOf(deps.backend, command), revision: deps.backend.revision() }
     : await mutate(deps, actor, "stack.rollback", command, name);
-  const { steps, warnings, returnsTo, needsConsent } = result;
+  const { returnsTo, index: _index, ...plan } = result;
   return {
-    stack: name,
-    steps,
-    warnings,
+    ...plan,
     revision,
     dryRun,
-    ...(returnsTo && { returnsTo: { number: returnsTo.number, createdAt: toIsoTime(returnsTo.createdAtMs) } }),
-    ...(needsConsent.length > 0 && { needsConsent }),
+    returnsTo: { number: returnsTo.number, createdAt: toIsoTime(returnsTo.createdAtMs) },
   };
 }
 

@@ -24,9 +24,8 @@ import { identifyProject } from "../../operations/load/identity.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags, readsHistory } from "../../operations/logs/flags.ts";
 import { type OpenLogStream, printLogs } from "../../operations/logs/print.ts";
 import { findRemovedLogTarget } from "../../operations/logs/removed.ts";
-import { unlessYes } from "../../operations/project/conflict.ts";
 import { listFunctions, findFunction, type FunctionView, servicesOf } from "../../operations/project/find-functions.ts";
-import { confirmDeployment } from "../../operations/project/other-project.ts";
+import { findProjectDangers } from "../../operations/project/other-project.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
 import { renderTable, tableWidth } from "../../render/table.ts";
 import { checkKeepsData } from "./files-deploy.ts";
@@ -80,10 +79,11 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
       functionName: name,
       isNamedAfterFolder: flags.name === undefined,
     };
-    if (!(await confirmDeployment(unlessYes(this, flags), deployment, flags))) return;
+    const dangers = await findProjectDangers(this, deployment, {});
     if (!keepsSettings) await checkKeepsData(this, { name, path, flags }, hint);
-    if (!(await confirmLosses(unlessYes(this, flags), name, update, flags.dryRun))) return;
-    await deployStack(this, { ...loaded, directory: dirname(sourcePath), project }, flags);
+    if (!(await confirmLosses({ ...this, canPrompt: this.canPrompt && !flags.yes }, name, update, flags.dryRun)))
+      return;
+    await deployStack(this, { ...loaded, directory: dirname(sourcePath), project, dangers }, flags);
     if (!flags.dryRun && !flags.json && !this.process.exitCode) await printAddresses(this, name, flags);
   },
 });

@@ -185,8 +185,9 @@ export const serviceScale = buildCommand<ScaleFlags, string[], CliContext>({
     const client = await this.client();
     printTargetCluster(this);
     const services: AwaitedService[] = [];
+    const consent = new Consent(this, flags);
     for (const { ref, replicas } of targets) {
-      const service = await new Consent(this, flags).send((options) =>
+      const service = await consent.send((options) =>
         client("POST /v1/services/{ref}/scale", { ref, body: { replicas } }, options),
       );
       printResult(this, `${service.name} is scaled to ${replicas}`);
@@ -255,7 +256,9 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     const client = await this.client();
     printTargetCluster(this);
     const serviceBeforeUpdate = await client("GET /v1/services/{ref}", { ref });
-    const service = await client("POST /v1/services/{ref}/update", { ref, body: patch }, backupOption(this, flags));
+    const service = await new Consent(this, flags).send((options) =>
+      client("POST /v1/services/{ref}/update", { ref, body: patch }, { ...options, ...backupOption(this, flags) }),
+    );
     const isUnchanged = service.index === serviceBeforeUpdate.index;
     const isRestart = flags.force && Object.keys(patch).length === 1;
     if (isUnchanged)
@@ -275,7 +278,9 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
     flags: {
       ...WAIT_FLAGS,
       to: parsedFlag("N", parseVersion, "number of the version (davit rollout history lists them)"),
+      yes: YES_FLAG,
     },
+    aliases: { y: "yes" },
   },
   async func(flags, ref) {
     await rollBackService(this, flags, ref);
@@ -402,18 +407,20 @@ function parseOnOff(text: string): "on" | "off" {
 type RmFlags = Omit<WaitFlags, "waitMonitor">;
 
 /** davit service rm SERVICE… */
-const serviceRm = buildCommand<RmFlags, string[], CliContext>({
+const serviceRm = buildCommand<RmFlags & YesFlag, string[], CliContext>({
   docs: { brief: "remove services; their volumes stay" },
   parameters: {
     positional: variadicServiceArgument("change", "SERVICE", "names or IDs"),
-    flags: { detach: WAIT_FLAGS.detach, timeout: WAIT_FLAGS.timeout },
+    flags: { detach: WAIT_FLAGS.detach, timeout: WAIT_FLAGS.timeout, yes: YES_FLAG },
+    aliases: { y: "yes" },
   },
   async func(flags, ...refs) {
+    const consent = new Consent(this, flags);
     const client = await this.client();
     printTargetCluster(this);
     const services: AwaitedService[] = [];
     for (const ref of refs) {
-      const service = await client("DELETE /v1/services/{ref}", { ref });
+      const service = await consent.send((options) => client("DELETE /v1/services/{ref}", { ref }, options));
       printResult(this, `removing ${service.name}`);
       services.push(service);
     }

@@ -15,7 +15,7 @@ import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { parsedFlag } from "../../base/flags.ts";
-import { confirmFolderStack } from "../../operations/project/other-project.ts";
+import { requireOwnStack } from "../../operations/project/other-project.ts";
 import { findService, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "../../operations/project/project.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
 
@@ -55,7 +55,7 @@ export const cp = buildCommand<CpFlags, [string, string], CliContext>({
       throw new DavitError("invalid_input", "exactly one of the two paths must be in a container", {
         hint: "write davit cp web:/app/log.txt . or davit cp ./file web:/app/",
       });
-    if (to !== undefined && !(await confirmFolderStack(this, flags, "copy into", [remote.service]))) return;
+    if (to !== undefined) await requireOwnStack(this, flags, [remote.service]);
     const tasks = await findRunningTasks(this, await findService(this, flags, remote.service), flags.index);
     if (source === "-" && tasks.length > 1)
       throw new DavitError("invalid_input", "standard input can be copied into only one task", {
@@ -96,7 +96,7 @@ async function copyFromBackup(
     return `${service.name}:${from.path} from backup ${id} (${formatAge(at, context.nowMs())} ago)`;
   };
   if (to === undefined) return printInfo(context, `copied ${await downloadTo(target)} to ${target}`);
-  if (!(await confirmFolderStack(context, flags, "copy into", [to.service]))) return;
+  await requireOwnStack(context, flags, [to.service]);
   const tasks = await findRunningTasks(context, await findService(context, flags, to.service), index);
   await withTemporaryDirectory(tmpdir(), async (staging) => {
     const copy = join(staging, posix.basename(posix.resolve(from.path)));

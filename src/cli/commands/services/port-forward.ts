@@ -9,7 +9,7 @@ import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { variadicRefArgument } from "../../base/refs.ts";
-import { confirmFolderStack } from "../../operations/project/other-project.ts";
+import { requireOwnStack } from "../../operations/project/other-project.ts";
 import {
   findService,
   PROJECT_ALIASES,
@@ -53,7 +53,7 @@ export const portForward = buildCommand<Flags, string[], CliContext>({
   },
   async func(flags, name = "", ...portTexts) {
     const pairs = portTexts.map(parsePortPair);
-    if (!(await confirmFolderStack(this, flags, "connect to", [name]))) return;
+    await requireOwnStack(this, flags, [name]);
     const service = await findService(this, flags, name);
     const client = await this.client();
     // Each connection looks for a task again, so that forwarding continues after an update.

@@ -11,7 +11,7 @@ import { parseVariables } from "../../base/labels.ts";
 import { variadicRefArgument } from "../../base/refs.ts";
 import { backupOption, NO_BACKUP_FLAG, type NoBackupFlag } from "../../operations/deploy/update-backup.ts";
 import { COMPOSE_FLAGS } from "../../operations/load/compose-files.ts";
-import { confirmFolderStack } from "../../operations/project/other-project.ts";
+import { requireOwnStack } from "../../operations/project/other-project.ts";
 import {
   findService,
   PROJECT_ALIASES,
@@ -68,7 +68,7 @@ export const exec = buildCommand<CommonFlags & { readonly index?: number }, stri
   },
   async func(flags, name = "", ...argv) {
     const query = toExecQuery(this, flags, name);
-    if (!(await confirmFolderStack(this, flags, "run a command in", [name]))) return;
+    await requireOwnStack(this, flags, [name]);
     const [task] = await findRunningTasks(this, await findService(this, flags, name), flags.index);
     const client = await this.client();
     await attachUntilExit(this, await client.exec(task.id, { ...query, argv }), { ...flags, tty: query.tty });
@@ -117,12 +117,11 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
   },
   async func(flags, name = "", ...argv) {
     const query = { ...toExecQuery(this, flags, name), ...(await parseCommandAndEntrypoint(flags.entrypoint, argv)) };
-    if (!(await confirmFolderStack(this, flags, "run a container in", [name]))) return;
-    const found = await findRunSource(this, flags, name);
-    if (found === undefined) return;
-    const { name: service, sendTemplate, ...source } = found;
+    await requireOwnStack(this, flags, [name]);
+    const consent = new Consent(this, flags);
+    const { name: service, sendTemplate, ...source } = await findRunSource(this, flags, name, consent);
     const client = await this.client();
-    const stream = await new Consent(this, flags).send((options) =>
+    const stream = await consent.send((options) =>
       client.runOneOff(service, { ...query, ...source }, `cannot run a container of ${service}`, {
         ...options,
         ...backupOption(this, flags),

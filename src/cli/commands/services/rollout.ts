@@ -7,6 +7,7 @@ import type { RolloutView, VersionHistoryView } from "#contract/services/rollout
 import type { DeploymentView } from "#contract/services/stacks.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { joinDifferences } from "#core/commands/services/describe-change.ts";
+import { Consent, YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
 import { PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, requireProject } from "../../operations/project/project.ts";
@@ -96,12 +97,14 @@ const rolloutResume = buildCommand<WaitFlags, [string], CliContext>({
   },
 });
 
-const rolloutAbort = buildCommand<WaitFlags, [string], CliContext>({
+const rolloutAbort = buildCommand<WaitFlags & YesFlag, [string], CliContext>({
   docs: { brief: "cancel a rollout and return to the previous version" },
-  parameters: { positional, flags: WAIT_FLAGS },
+  parameters: { positional, flags: { ...WAIT_FLAGS, yes: YES_FLAG }, aliases: { y: "yes" } },
   async func(flags, ref) {
     const client = await this.client();
-    const service = await client("POST /v1/rollouts/{ref}/abort", { ref });
+    const service = await new Consent(this, flags).send((options) =>
+      client("POST /v1/rollouts/{ref}/abort", { ref }, options),
+    );
     printResult(this, `${service.name} returns to version ${service.version}`);
     for (const warning of service.warnings ?? []) printInfo(this, `warning: ${warning}`);
     await waitUnlessDetached(this, [withExpectedVersion(service)], flags);

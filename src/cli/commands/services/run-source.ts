@@ -5,22 +5,21 @@
 import { withSourceLocations } from "#compose/error-locations.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { normalizeImageName, shortReference } from "#core/model/services/image.ts";
-import type { YesFlag } from "../../base/consent.ts";
+import type { Consent, YesFlag } from "../../base/consent.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { withOnlyServices } from "../../operations/deploy/deploy-arguments.ts";
 import { withoutAutomatic } from "../../operations/deploy/older-coordinator.ts";
 import { readSecrets } from "../../operations/deploy/secrets.ts";
 import { uploadFolders } from "../../operations/deploy/upload-folders.ts";
 import { buildImages } from "../../operations/images/build.ts";
-import { confirmPushedEnvFiles, warnOfCopiedEnvFiles } from "../../operations/images/copied-env-files.ts";
+import { findPushDangers, warnOfCopiedEnvFiles } from "../../operations/images/copied-env-files.ts";
 import {
   type ComposeResult,
   createVolumeFinder,
   hasComposeFile,
   readCompose,
 } from "../../operations/load/compose-files.ts";
-import { unlessYes } from "../../operations/project/conflict.ts";
-import { confirmEnvFiles } from "../../operations/project/env-files.ts";
+import { findEnvDangers } from "../../operations/project/env-files.ts";
 import {
   findProject,
   findService,
@@ -42,20 +41,18 @@ export type RunSourceFlags = ProjectFlags &
  */
 type RunSource = { readonly name: string; readonly template?: string; readonly sendTemplate?: () => Promise<string> };
 
-/** Returns undefined if the user declines. */
 export async function findRunSource(
   context: CliContext,
   flags: RunSourceFlags,
   name: string,
-): Promise<RunSource | undefined> {
+  consent: Consent,
+): Promise<RunSource> {
   const stack = await findProject(context, flags);
   const usesFile = !flags.deployed && !name.startsWith(`${stack}_`) && (await hasComposeFile(context, flags));
   const options = { ...toComposeFlags(flags), requestedServices: [name] };
   const compose = usesFile ? await readCompose(context, options, createVolumeFinder(context)) : undefined;
   if (compose?.stack.services.some((service) => service.name === `${compose.stack.name}_${name}`))
-    return (await confirmEnvFiles(unlessYes(context, flags), compose))
-      ? await uploadComposeService(context, flags, compose, name)
-      : undefined;
+    return await uploadComposeService(context, flags, compose, name, consent);
   const service = await findService(context, flags, name);
   if (flags.build)
     throw new DavitError("invalid_input", `--build does not apply to the deployed service ${service.name}`, {
@@ -69,11 +66,13 @@ async function uploadComposeService(
   flags: RunSourceFlags,
   compose: ComposeResult,
   shortName: string,
-): Promise<RunSource | undefined> {
+  consent: Consent,
+): Promise<RunSource> {
   const name = `${compose.stack.name}_${shortName}`;
   const deployedImage = (await findServices(context, flags, [])).find((service) => service.name === name)?.image;
   const selected = withOnlyServices(compose, [shortName]);
-  if (flags.build && !(await confirmPushedEnvFiles(unlessYes(context, flags), selected))) return undefined;
+  const pushDangers = flags.build ? await findPushDangers(context, selected) : [];
+  await consent.require([...(await findEnvDangers(context, selected)), ...pushDangers]);
   const stack = await buildImages(context, selected.stack, selected.builds, {
     build: flags.build,
     dryRun: false,

@@ -3,9 +3,8 @@
 import { buildCommand } from "@stricli/core";
 import { expectedTaskCount } from "#client/task-counts.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { YES_FLAG, type YesFlag } from "../../base/consent.ts";
+import { Consent, YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import {
-  askYesNo,
   type CliContext,
   type Commands,
   JSON_FLAG,
@@ -21,7 +20,7 @@ import { completeStackNames, optionalRefArgument, singleRefArgument, variadicRef
 import { renderPlan } from "../../operations/deploy/render-plan.ts";
 import { returnToGoodDeployment } from "../../operations/deploy/roll-back-stack.ts";
 import { COMPOSE_FLAGS, type ComposeFlags, loadCompose, readCompose } from "../../operations/load/compose-files.ts";
-import { confirmFolderStack } from "../../operations/project/other-project.ts";
+import { requireOwnStack } from "../../operations/project/other-project.ts";
 import { PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, requireProject } from "../../operations/project/project.ts";
 import { waitForDeletions } from "../../operations/volumes/pending-deletions.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
@@ -81,7 +80,7 @@ export const STACK_RM_FLAGS = {
   detach: WAIT_FLAGS.detach,
   timeout: WAIT_FLAGS.timeout,
   volumes: booleanFlag("also remove the volumes, and delete their data on all nodes"),
-  yes: booleanFlag("do not ask for confirmation"),
+  yes: YES_FLAG,
 } as const;
 
 /**
@@ -92,7 +91,7 @@ const stackRm = buildCommand<StackRmFlags, string[], CliContext>({
   docs: {
     brief: "remove stacks; their volumes stay, unless you use --volumes",
     fullDescription:
-      "Removes stacks with their services and networks. Their volumes stay, unless you use --volumes. If the cluster was chosen through a context (see davit context), davit asks for confirmation on a terminal.",
+      "Removes stacks with their services and networks. Their volumes stay, unless you use --volumes. In a terminal davit asks first if you use --volumes, or if the cluster was chosen through a context (see davit context).",
   },
   parameters: {
     aliases: { y: "yes" },
@@ -100,24 +99,17 @@ const stackRm = buildCommand<StackRmFlags, string[], CliContext>({
     flags: STACK_RM_FLAGS,
   },
   async func(flags, ...stacks) {
-    if (this.cluster.current.name !== undefined) {
-      const question = `Remove ${stacks.join(", ")}${flags.volumes ? " and delete the data of the volumes" : ""}?`;
-      if (!(await confirmRemoval(this, flags, question))) return;
-    }
+    const consent = new Consent(this, flags);
+    if (flags.volumes || this.cluster.current.name !== undefined)
+      await consent.confirm(
+        `Remove ${stacks.join(", ")}${flags.volumes ? " and delete the data of the volumes" : ""}?`,
+      );
     for (const [index, stack] of stacks.entries()) {
       if (isDetached(this)) return printInfo(this, `not removed: ${stacks.slice(index).join(", ")}`);
-      await removeStack(this, stack, flags);
+      await removeStack(this, stack, { ...flags, consent });
     }
   },
 });
-
-/** Asks the user to confirm a removal. Without a terminal it returns true without asking, so that scripts work. */
-export async function confirmRemoval(context: CliContext, { yes }: StackRmFlags, question: string): Promise<boolean> {
-  if (yes || !context.canPrompt || (await askYesNo(context, question))) return true;
-  printInfo(context, "nothing was removed");
-  context.process.exitCode = EXIT.failed;
-  return false;
-}
 
 /**
  * Removes a stack, prints the plan, and waits until the services are gone. With `--volumes`, also waits until the data
@@ -126,21 +118,22 @@ export async function confirmRemoval(context: CliContext, { yes }: StackRmFlags,
 export async function removeStack(
   context: CliContext,
   stack: string,
-  flags: StackRmFlags & { readonly dryRun?: boolean },
+  flags: StackRmFlags & { readonly dryRun?: boolean; readonly consent: Consent },
   keptVolumes: readonly string[] = [],
 ): Promise<void> {
   const client = await context.client();
   const services = await client("GET /v1/services", { stack });
   printTargetCluster(context);
-  const plan = await client("DELETE /v1/stacks/{name}", {
+  const request = {
     name: stack,
     volumes: flags.volumes,
     ...(keptVolumes.length === 0 ? {} : { keepVolumes: keptVolumes.join(",") }),
     ...(flags.dryRun === true ? { dryRun: true } : {}),
-  });
+  };
+  const plan = await flags.consent.send((options) => client("DELETE /v1/stacks/{name}", request, options));
   printResult(context, renderPlan(plan));
   for (const warning of plan.warnings) printInfo(context, warning);
-  if (flags.dryRun === true) return;
+  if (flags.dryRun === true) return await flags.consent.require(plan.dangers);
   await waitUnlessDetached(context, services, { ...flags, waitMonitor: false });
   if (flags.volumes && !flags.detach && !isDetached(context))
     await waitForDeletions(context, (deletion) => deletion.stack === stack, flags.timeout);
@@ -191,7 +184,7 @@ export async function rollBackStack(
   if (stack !== undefined && stack !== (flags.projectName ?? stack))
     throw new DavitError("invalid_input", `two different stacks were given: ${stack} and ${flags.projectName}`);
   const name = stack ?? (await requireProject(context, flags));
-  if (stack === undefined && !(await confirmFolderStack(context, flags, "roll back"))) return;
+  if (stack === undefined) await requireOwnStack(context, flags);
   if (!flags.data) return await returnToGoodDeployment(context, name, flags);
   await (await import("../../operations/deploy/roll-back-data.ts")).rollBackWithData(context, name, flags);
 }

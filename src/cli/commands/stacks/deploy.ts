@@ -1,12 +1,10 @@
 // Defines `davit deploy`, which loads and checks a stack, builds its images, and deploys it.
 
 import { buildCommand } from "@stricli/core";
-import { profilesOf } from "#compose/profiles.ts";
-import { mapAt, get } from "#compose/tree/node.ts";
-import type { ServiceView } from "#contract/services/services.ts";
+import { mapAt } from "#compose/tree/node.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { YES_FLAG } from "../../base/consent.ts";
-import { type CliContext, JSON_FLAG, printInfo } from "../../base/context.ts";
+import { type CliContext, JSON_FLAG } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { variadicRefArgument } from "../../base/refs.ts";
 import { withSharedReads } from "../../base/shared-reads.ts";
@@ -22,17 +20,11 @@ import { readSecrets } from "../../operations/deploy/secrets.ts";
 import { warnOfSourceMounts } from "../../operations/deploy/source-mounts.ts";
 import { NO_BACKUP_FLAG } from "../../operations/deploy/update-backup.ts";
 import { buildImages } from "../../operations/images/build.ts";
-import { confirmPushedEnvFiles, warnOfCopiedEnvFiles } from "../../operations/images/copied-env-files.ts";
+import { findPushDangers, warnOfCopiedEnvFiles } from "../../operations/images/copied-env-files.ts";
 import { createStaleImageWarner } from "../../operations/images/stale-images.ts";
-import {
-  COMPOSE_FLAGS,
-  type ComposeResult,
-  createVolumeFinder,
-  readCompose,
-} from "../../operations/load/compose-files.ts";
-import { unlessYes } from "../../operations/project/conflict.ts";
-import { confirmEnvFiles, envToRecord } from "../../operations/project/env-files.ts";
-import { confirmDeployment } from "../../operations/project/other-project.ts";
+import { COMPOSE_FLAGS, createVolumeFinder, readCompose } from "../../operations/load/compose-files.ts";
+import { envToRecord, findEnvDangers } from "../../operations/project/env-files.ts";
+import { findProjectDangers } from "../../operations/project/other-project.ts";
 import { completeProjectServiceNames } from "../../operations/project/project.ts";
 import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
 
@@ -41,7 +33,7 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
   docs: {
     brief: "deploy or update a stack from Compose files",
     fullDescription:
-      "Deploys or updates a stack from Compose files. Unchanged services are not touched, and services that are no longer in the files are removed. With SERVICE it deploys only those services and the ones that must complete before them, such as a migration; other services are neither removed nor restarted. --dry-run shows the plan. Without --name the stack is named after the directory. Ctrl-C stops the waiting, not the deployment.",
+      "Deploys or updates a stack from Compose files. Unchanged services are not touched, and services that are no longer in the files are removed. Those of inactive profiles stay as they are. With SERVICE it deploys only those services and the ones that must complete before them, such as a migration; other services are neither removed nor restarted. --dry-run shows the plan. Without --name the stack is named after the directory. Ctrl-C stops the waiting, not the deployment.",
   },
   parameters: {
     aliases: { f: "file", p: "name", y: "yes" },
@@ -73,7 +65,6 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
     const compose = await readCompose(context, { ...flags, requestedServices: names }, (name, volumes) =>
       readAhead(context, name, volumes).then(() => findVolumes(name)),
     );
-    if (names.length === 0) await warnOfInactiveProfiles(context, compose);
     const selectedNames = flags.noDeps ? names : withAwaitedCompletions(compose, names);
     const selected = withOnlyServices(compose, selectedNames);
     const { stack: loadedStack, merged, builds, secrets } = selected;
@@ -85,45 +76,32 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
       (key) => `${loadedStack.name}_${key}`,
     );
     const deployment = { ...compose, stack: withSecrets(compose.stack), serviceNames, isPartial: names.length > 0 };
-    if (!(await confirmDeployment(unlessYes(context, flags), deployment, flags))) return;
-    if (!(await confirmEnvFiles(unlessYes(context, flags), selected, flags))) return;
-    if (flags.build && !flags.dryRun && !(await confirmPushedEnvFiles(unlessYes(context, flags), selected))) return;
+    const dangers = [
+      ...(await findProjectDangers(context, deployment, flags)),
+      ...(await findEnvDangers(context, selected, flags)),
+      ...(flags.build ? await findPushDangers(context, selected) : []),
+    ];
     const inputs = { env: await envToRecord(context, compose, names.length > 0) };
-    const buildAndDeploy = async (output: CliContext, dryRun: boolean): Promise<readonly ServiceView[]> => {
+    const withImages = async (output: CliContext, dryRun: boolean): Promise<StackSpec> => {
       const stack = withSecrets(await buildImages(output, { ...loadedStack, inputs }, builds, { ...flags, dryRun }));
-      // The output of a build would push this warning off the screen.
+      // The output of a build would push these warnings off the screen.
       warnOfSourceMounts(output, selected);
       if (flags.build) warnOfCopiedEnvFiles(output, selected);
-      return await deployStack(
-        output,
-        { ...compose, stack, isPartial: names.length > 0, startedAtMs },
-        { ...flags, dryRun, detach: flags.detach && !flags.wait },
-      );
+      return stack;
     };
-    // --expires creates a preview (a temporary stack). The coordinator refuses a preview that has the name of a
-    // permanent stack. Do a silent dry run first to get that error early. Otherwise the build would reassign the
-    // permanent stack's image names to the new images.
-    if (flags.build && flags.expires !== undefined && !flags.dryRun) await buildAndDeploy(withoutOutput(context), true);
+    const images =
+      flags.build && !flags.dryRun && builds.length > 0
+        ? { stack: await withImages(withoutOutput(context), true), build: () => withImages(context, false) }
+        : { stack: await withImages(context, flags.dryRun) };
     const warnOfStaleImages = await createStaleImageWarner(context, loadedStack, flags.build ? [] : builds);
-    warnOfStaleImages(await buildAndDeploy(context, flags.dryRun));
+    const loaded = { ...compose, ...images, dangers, isPartial: names.length > 0, startedAtMs };
+    warnOfStaleImages(await deployStack(context, loaded, { ...flags, detach: flags.detach && !flags.wait }));
   },
 });
 
 function withoutOutput(context: CliContext): CliContext {
   const discard = { write: () => undefined };
   return { ...context, process: { stdout: discard, stderr: discard } };
-}
-
-/** A deployment removes a service whose profile is not active. Docker Compose would leave it running. */
-async function warnOfInactiveProfiles(context: CliContext, { stack, merged }: ComposeResult): Promise<void> {
-  if (stack.services.length === 0) return;
-  const client = await context.client();
-  for (const { name } of await client("GET /v1/services", { stack: stack.name })) {
-    const declaration = get(mapAt(merged, "services"), name.slice(stack.name.length + 1));
-    if (declaration === undefined || stack.services.some((service) => service.name === name)) continue;
-    const flag = `--profile ${profilesOf(declaration)[0]}`;
-    printInfo(context, `warning: this removes ${name}, because its profile is not active; ${flag} keeps it`);
-  }
 }
 
 /**
@@ -138,6 +116,7 @@ async function readAhead(context: CliContext, name: string, volumes: StackSpec["
     client("GET /v1/ingress"),
     client("GET /v1/images"),
     client("GET /v1/stacks/{name}/project", { name }),
+    client("GET /v1/stacks/{name}/deployments", { name }),
     client("GET /v1/stacks/{name}/local-paths", { name }),
     client("GET /v1/stacks/{name}/unmounted-volumes", { name }),
     client("GET /v1/volumes"),

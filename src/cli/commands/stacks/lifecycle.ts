@@ -2,14 +2,14 @@
 
 import { buildCommand } from "@stricli/core";
 import type { ServiceView } from "#contract/services/services.ts";
-import { DavitError } from "#core/base/errors.ts";
+import { type Danger, DavitError } from "#core/base/errors.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
-import { YES_FLAG, type YesFlag } from "../../base/consent.ts";
+import { Consent, YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { isDetached } from "../../base/poll.ts";
 import { findServicesWithChangedConfigs, findUndeclaredVolumes } from "../../operations/project/file-differences.ts";
-import { confirmFolderStack } from "../../operations/project/other-project.ts";
+import { findFolderDangers, requireOwnStack } from "../../operations/project/other-project.ts";
 import {
   findServices,
   OPTIONAL_SERVICES_ARGUMENT,
@@ -26,7 +26,7 @@ import {
   waitUnlessDetached,
 } from "../../operations/wait/wait.ts";
 import { hasAttemptFailed } from "../../render/tasks.ts";
-import { confirmRemoval, removeStack, STACK_RM_FLAGS, type StackRmFlags } from "./commands.ts";
+import { removeStack, STACK_RM_FLAGS, type StackRmFlags } from "./commands.ts";
 
 type Flags = ProjectFlags & YesFlag & Omit<WaitFlags, "waitMonitor">;
 
@@ -44,7 +44,7 @@ export const stop = buildCommand<Flags, string[], CliContext>({
   },
   parameters: PARAMETERS,
   async func(flags, ...names) {
-    if (!(await confirmFolderStack(this, flags, "stop", names))) return;
+    await requireOwnStack(this, flags, names);
     const groups = await groupInDependencyOrder(this, await findServices(this, flags, names));
     const client = await this.client();
     await changeInGroups(this, groups.toReversed(), flags, async ({ id, name, stopped }) => {
@@ -59,7 +59,7 @@ export const start = buildCommand<Flags, string[], CliContext>({
   docs: { brief: "start stopped, sleeping or exited services of this folder's stack" },
   parameters: PARAMETERS,
   async func(flags, ...names) {
-    if (!(await confirmFolderStack(this, flags, "start", names))) return;
+    await requireOwnStack(this, flags, names);
     const groups = await groupInDependencyOrder(this, await findServices(this, flags, names));
     const client = await this.client();
     await changeInGroups(this, groups, flags, async (before) => {
@@ -97,7 +97,7 @@ export const restart = buildCommand<Flags, string[], CliContext>({
   },
   parameters: PARAMETERS,
   async func(flags, ...names) {
-    if (!(await confirmFolderStack(this, flags, "restart", names))) return;
+    await requireOwnStack(this, flags, names);
     const services = await findServices(this, flags, names);
     const client = await this.client();
     const jobs = services.filter(({ mode }) => isJobMode(mode));
@@ -201,8 +201,8 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
     },
   },
   async func(flags, ...names) {
-    if (!(await confirmFolderStack(this, flags, "remove", names))) return;
-    if (names.length > 0) return await removeServices(this, flags, names);
+    const dangers = await findFolderDangers(this, flags, names, true);
+    if (names.length > 0) return await removeServices(this, flags, names, dangers);
     const stack = await requireProject(this, flags);
     const client = await this.client();
     const stackVolumes = flags.volumes
@@ -218,12 +218,9 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
     const deleteDataClause =
       volumes.length === 0 ? "" : `, and delete the data of ${volumes.map(({ name }) => name).join(", ")}`;
     const serviceCountText = `${services.length} ${services.length === 1 ? "service" : "services"}`;
-    if (
-      !flags.dryRun &&
-      !(await confirmRemoval(this, flags, `Remove stack ${stack} (${serviceCountText})${deleteDataClause}?`))
-    )
-      return;
-    await removeStack(this, stack, flags, undeclaredVolumeNames);
+    const consent = new Consent(this, flags);
+    await consent.confirm(`Remove stack ${stack} (${serviceCountText})${deleteDataClause}?`, dangers);
+    await removeStack(this, stack, { ...flags, consent }, undeclaredVolumeNames);
     if (undeclaredVolumeNames.length > 0)
       printInfo(
         this,
@@ -232,16 +229,22 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
   },
 });
 
-async function removeServices(context: CliContext, flags: DownFlags, names: readonly string[]): Promise<void> {
+async function removeServices(
+  context: CliContext,
+  flags: DownFlags,
+  names: readonly string[],
+  dangers: readonly Danger[],
+): Promise<void> {
   if (flags.volumes || flags.removeOrphans || flags.dryRun)
     throw new DavitError("invalid_input", "--volumes, --remove-orphans and --dry-run apply only to a whole stack", {
       hint: "leave out the flag. davit volume rm removes a single volume",
     });
   const services = await findServices(context, flags, names);
   const client = await context.client();
-  if (!(await confirmRemoval(context, flags, `Remove ${services.map(({ name }) => name).join(", ")}?`))) return;
+  const consent = new Consent(context, flags);
+  await consent.confirm(`Remove ${services.map(({ name }) => name).join(", ")}?`, dangers);
   for (const { id, name } of services) {
-    await client("DELETE /v1/services/{ref}", { ref: id });
+    await consent.send((options) => client("DELETE /v1/services/{ref}", { ref: id }, options));
     printResult(context, `removing ${name}`);
   }
   await waitUnlessDetached(context, services, { ...flags, waitMonitor: false });

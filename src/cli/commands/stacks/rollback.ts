@@ -11,7 +11,7 @@ import type { CliContext } from "../../base/context.ts";
 import { singleRefArgument } from "../../base/refs.ts";
 import { rollBackService } from "../../operations/deploy/roll-back-service.ts";
 import { identifyProject } from "../../operations/load/identity.ts";
-import { confirmFolderStack, findRecordedProject } from "../../operations/project/other-project.ts";
+import { requireOwnStack, findRecordedProject } from "../../operations/project/other-project.ts";
 import {
   completeProjectServiceNames,
   findProject,
@@ -53,7 +53,7 @@ export const rollback = buildCommand<RollbackFlags, [string?], CliContext>({
       throw new DavitError("invalid_input", "--dry-run applies only to a whole stack or a function", {
         hint: `to see the versions of the service: davit rollout history ${name}`,
       });
-    if (!(await confirmFolderStack(this, flags, "roll back", [name]))) return;
+    await requireOwnStack(this, flags, [name]);
     for (const { id } of await findServices(this, flags, [name])) await rollBackService(this, flags, id);
   },
 });

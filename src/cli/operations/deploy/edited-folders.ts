@@ -4,7 +4,7 @@
 import { hashBytes } from "#compose-disk/read-file.ts";
 import type { WritableFolder } from "#compose/resources/local-mounts.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
-import { reasonOf } from "#core/base/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { mountPointsIn } from "#core/facts/volumes/sent-files.ts";
 import type { StackSpec, VolumeSpec } from "#core/model/services/service-spec.ts";
 import {
@@ -15,16 +15,13 @@ import {
   type ListedFile,
 } from "#core/volumes/folder-changes.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
-import { describeConflict } from "./folder-conflict.ts";
-import type { FolderCopy } from "./import-folder.ts";
+import { describeConflict, type FolderCopy } from "./folder-conflict.ts";
 
 export type FolderPlan = {
   /** A folder has a digest if its volume has the local files, or is to get them. */
   readonly stack: StackSpec;
   /** The copies whose new tasks put the edited files in place. */
   readonly edits: readonly FolderCopy[];
-  /** The copies on older nodes, which need an import before the deployment. */
-  readonly imports: readonly FolderCopy[];
 };
 
 /** Changes nothing. */
@@ -33,11 +30,11 @@ export async function planFolderEdits(
   stack: StackSpec,
   folders: readonly WritableFolder[],
 ): Promise<FolderPlan> {
-  if (folders.length === 0) return { stack, edits: [], imports: [] };
+  if (folders.length === 0) return { stack, edits: [] };
   const client = await context.client();
   const deployed = (await client("GET /v1/volumes")).filter((volume) => volume.stack === stack.name);
   const volumes = [...stack.volumes];
-  const [edits, imports]: [FolderCopy[], FolderCopy[]] = [[], []];
+  const edits: FolderCopy[] = [];
   for (const [index, spec] of stack.volumes.entries()) {
     const folder = folders.find(({ path }) => path === spec.folder?.path);
     if (folder === undefined || spec.folder === undefined) continue;
@@ -48,10 +45,10 @@ export async function planFolderEdits(
     });
     if (change === undefined) continue;
     const { digest, isEdit, copies } = change;
-    (isEdit ? edits : imports).push(...copies);
+    edits.push(...copies);
     volumes[index] = { ...spec, folder: { ...spec.folder, digest, ...(isEdit && { isEdit }) } };
   }
-  return { stack: { ...stack, volumes }, edits, imports };
+  return { stack: { ...stack, volumes }, edits };
 }
 
 /** Returns undefined if the volume stays as it is. */
@@ -74,6 +71,14 @@ async function planFolder(
     hasWrites: hadWrites,
   } = await client("GET /v1/volumes/{ref}/listing", { ref: volume.name });
   if (sentDigest === digest) return undefined;
+  if (!takesEdits)
+    throw new DavitError(
+      "not_supported",
+      `cannot send your changes of '${folder.path}': the agent on its node is too old`,
+      {
+        hint: "run davit upgrade",
+      },
+    );
   if (volume.removedNodes !== undefined && volume.nodes.length === 0 && hadWrites !== false)
     return warnNotSent(context, folder, `the node of ${volume.name} was removed. davit status shows what to do`);
   const mountPoints = mountPointsIn(
@@ -93,7 +98,7 @@ async function planFolder(
     return { folder, volume, node, compare };
   });
   const copies = await selectOutdated(context, candidates, stack, hadWrites === false);
-  return copies && { digest, copies, isEdit: takesEdits && (copies.length > 0 || candidates.length === 0) };
+  return copies && { digest, copies, isEdit: copies.length > 0 || candidates.length === 0 };
 }
 
 /** Call it when the new tasks run. An old one may have written to its volume as it stopped, which keeps the edit out. */

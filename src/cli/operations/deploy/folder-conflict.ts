@@ -2,12 +2,22 @@
 // a task may have changed too gets a command of its own, because sending it destroys that change.
 
 import { posix } from "node:path";
+import type { WritableFolder } from "#compose/resources/local-mounts.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { quoteWord } from "#core/base/shell-word.ts";
 import { awaitedCompletions } from "#core/facts/services/completion.ts";
 import { isJobMode, type StackSpec } from "#core/model/services/service-spec.ts";
 import type { FolderVerdict } from "#core/volumes/folder-changes.ts";
 import type { CliContext } from "../../base/context.ts";
-import type { FolderCopy } from "./import-folder.ts";
+
+/** A local folder, and its volume's data on one node. */
+export type FolderCopy = {
+  readonly folder: WritableFolder;
+  readonly volume: VolumeView;
+  readonly node: string;
+  /** Compares the local folder with a volume on that node. */
+  readonly compare: (volume: string) => Promise<FolderVerdict>;
+};
 
 /** With more differing files, their top folders are named instead. */
 const MAX_NAMED_FILES = 20;

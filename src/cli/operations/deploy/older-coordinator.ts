@@ -6,12 +6,15 @@ import { DavitError } from "#core/base/errors.ts";
 import { supports } from "#core/model/features.ts";
 import { isProgram } from "#core/model/services/program.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
+import { withoutBranch } from "../load/git-source.ts";
 
 export async function withoutUnsupportedFields(client: DavitClient, spec: StackSpec): Promise<StackSpec> {
   await requireProgramSupport(client, spec);
   const coordinator = await client("GET /v1/version");
-  if (supports(coordinator, "stackInputs") && supports(coordinator, "automaticUpdates")) return spec;
-  const { inputs: _inputs, ...withoutInputs } = withoutAutomatic(spec);
+  if (supports(coordinator, "dangers")) return spec;
+  const known = { ...spec, ...(spec.source && { source: withoutBranch(spec.source) }) };
+  if (supports(coordinator, "stackInputs") && supports(coordinator, "automaticUpdates")) return known;
+  const { inputs: _inputs, ...withoutInputs } = withoutAutomatic(known);
   if (supports(coordinator, "projects")) return withoutInputs;
   const { project: _project, ...stack } = withoutInputs;
   if (supports(coordinator, "previews")) return stack;

@@ -9,9 +9,8 @@ import { quoteWord } from "#core/base/shell-word.ts";
 import { formatRoundedDuration } from "#core/facts/services/rollouts.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
-import type { YesFlag } from "../../base/consent.ts";
-import { askConfirmation, type CliContext, printInfo, printResult, printTargetCluster } from "../../base/context.ts";
-import { EXIT } from "../../base/exit-codes.ts";
+import { Consent, type YesFlag } from "../../base/consent.ts";
+import { type CliContext, printInfo, printResult, printTargetCluster } from "../../base/context.ts";
 import { isDetached, waitForOperation } from "../../base/poll.ts";
 import { toSingleLine } from "../../base/sanitize.ts";
 import { servicesAfterChange } from "../wait/changed-services.ts";
@@ -41,14 +40,12 @@ export async function rollBackWithData(context: CliContext, name: string, flags:
       `${name} ${plan.rollback.stage === "done" ? "has already returned" : "is already returning"} to ${describeGoal(context, plan.rollback)}`,
     );
   else printPlan(context, plan);
-  if (flags.dryRun) return;
+  const consent = new Consent(context, flags);
+  if (flags.dryRun) return await consent.require(plan.dangers);
   if (!plan.isRepeated) {
-    if (!(await hasConsent(context, plan, flags))) {
-      context.process.exitCode = EXIT.failed;
-      return printInfo(context, "nothing was changed");
-    }
-    const consent = { backup: plan.rollback.backup, allowNewerData: plan.staying.length > 0 };
-    await client("POST /v1/stacks/{name}/data-rollback", { name, body: { ...body, ...consent } });
+    await consent.approve("Continue?", plan.dangers);
+    const request = { name, body: { ...body, backup: plan.rollback.backup } };
+    await consent.send((options) => client("POST /v1/stacks/{name}/data-rollback", request, options));
   }
   if (flags.detach) return printInfo(context, `to follow it, run davit stack rollback ${name} --data again`);
   const rollback = await waitForData(context, name);
@@ -62,7 +59,7 @@ function describeGoal(context: CliContext, { returnsTo, backupAt }: DataRollback
 }
 
 function printPlan(context: CliContext, plan: DataRollbackPlanView): void {
-  const { rollback, steps, warnings, staying } = plan;
+  const { rollback, steps, warnings } = plan;
   const { stack, items } = rollback;
   printResult(context, renderPlan({ stack, steps, warnings, revision: 0, dryRun: false }));
   for (const warning of warnings) printInfo(context, toSingleLine(`warning: ${warning}`));
@@ -72,28 +69,6 @@ function printPlan(context: CliContext, plan: DataRollbackPlanView): void {
     toSingleLine(
       `Writes since then leave the application. They are kept as old data: ${items.map(({ name }) => name).join(", ")}.`,
     ),
-  );
-  if (staying.length > 0)
-    printInfo(
-      context,
-      ["This data does not go back, and keeps its newer writes:", ...staying.map((text) => toSingleLine(text))].join(
-        "\n  ",
-      ),
-    );
-}
-
-/** Only a person can judge whether the earlier version works with data of two times, so `--yes` is not enough for that. */
-async function hasConsent(
-  context: CliContext,
-  { rollback, staying }: DataRollbackPlanView,
-  { yes }: Flags,
-): Promise<boolean> {
-  if (staying.length > 0 && !context.canPrompt)
-    throw new DavitError("conflict", `cannot roll back the data of ${rollback.stack}: some of it would not go back`, {
-      hint: "for a host's folder, add --include as shown above. To go on without that data, run the command in a terminal",
-    });
-  return (
-    (yes && staying.length === 0) || (await askConfirmation(context, "Continue?", "check the plan, then add --yes"))
   );
 }
 

@@ -5,10 +5,27 @@ import { listIfSupported } from "#client/client.ts";
 import type { UnmountedVolumeView } from "#contract/services/images.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
+import type { Danger } from "#core/base/errors.ts";
 import { passesOnImageVolumes, tyingImagePaths } from "#core/facts/volumes/image-volumes.ts";
 import { isImageVolumeName } from "#core/model/services/mounts.ts";
 import { isJobMode, type ServiceSpec, type StackSpec } from "#core/model/services/service-spec.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
+
+/** The data that tasks have in a volume of their image is not copied to a mount that takes its place. */
+export async function findImageVolumeDangers(
+  context: CliContext,
+  { name, services }: StackSpec,
+): Promise<readonly Danger[]> {
+  return (await listVolumes(context, name)).flatMap(({ service, path, tiesService }): readonly Danger[] => {
+    const spec = services.find((one) => one.name === service);
+    const mount = spec?.template.container.mounts.find(({ target }) => target === path);
+    const isKept = mount === undefined || (mount.kind === "volume" && isImageVolumeName(mount.volume));
+    if (isKept || tiesService !== true) return [];
+    const message = `${service}: the data that its running tasks have in ${path} is not copied to the new mount; it stays in a Docker volume on their nodes`;
+    const hint = `to keep the data, save it first with davit cp ${service}:${path} and copy it back afterwards`;
+    return [{ kind: "data_left_behind", subject: service, message, hint }];
+  });
+}
 
 /** Call it before the deployment. Call the result with the plan, and again when the new tasks run. */
 export async function createVolumeWarner(
@@ -46,10 +63,7 @@ async function listVolumes(context: CliContext, name: string): Promise<readonly 
 function describeVolume(spec: ServiceSpec, { path, tiesService }: UnmountedVolumeView): string | undefined {
   const { name, template, unpinned = [], mode } = spec;
   const mount = template.container.mounts.find(({ target }) => target === path);
-  if (mount?.kind === "volume" && isImageVolumeName(mount.volume)) return undefined;
-  if (mount !== undefined)
-    return `${name}: the data that its running tasks have in ${path} is not copied to the new mount; it stays in a Docker volume on their nodes`;
-  if (unpinned.includes(path)) return undefined;
+  if (mount !== undefined || unpinned.includes(path)) return undefined;
   const ifUnimportant = `If the data does not matter, as in a cache, set x-davit.unpinned: [${path}]`;
   if (tiesService === undefined)
     return `${name}: its image declares a volume at ${path}, and each new task starts without its data until you run davit upgrade`;

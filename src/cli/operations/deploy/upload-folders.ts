@@ -18,6 +18,7 @@ export async function uploadFolders(
   stack: StackSpec,
   folders: readonly PackedFolder[],
   isDryRun: boolean,
+  beforeUpload?: () => Promise<void>,
 ): Promise<void> {
   const containers = stack.services.map(({ template }) => template.container);
   const references = new Set([...containers.flatMap(storedFoldersOf), ...(await foldersForVolumes(context, stack))]);
@@ -42,6 +43,7 @@ export async function uploadFolders(
       inUse.some((image) => image.reference === reference && image.stack === stack.name)
     )
       continue;
+    await beforeUpload?.();
     const source = { read: (blob: ImageBlob, offset: number) => readInChunks(folder, blob, offset) };
     const uploaded = await uploadImage(context, source, content, { name, stack: stack.name });
     await tagImages(context, [uploaded]);

@@ -21,7 +21,7 @@ import {
 import { type StackSpec, withImage } from "#core/model/services/service-spec.ts";
 import { matchesStack, otherStackError } from "#core/model/services/stack-name.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
-import { readGitSource } from "../load/git-source.ts";
+import { readGitSource, withoutBranch } from "../load/git-source.ts";
 import { buildImage, newPrivateTag, pushToRegistry, removePrivateTags } from "./docker-build.ts";
 import { deployedDigest } from "./pushed-digests.ts";
 import { prepareSourcesHash } from "./sources-hash.ts";
@@ -304,7 +304,11 @@ async function prepareDescription(
   const [source, hashSources] = [await readGitSource(context, spec.context), prepareSourcesHash(spec)];
   return async () => {
     const sourcesHash = await hashSources();
-    return { ...(source && { source }), ...(sourcesHash && { sourcesHash }), ...(isOneOff && { isOneOff }) };
+    return {
+      ...(source && { source: withoutBranch(source) }),
+      ...(sourcesHash && { sourcesHash }),
+      ...(isOneOff && { isOneOff }),
+    };
   };
 }
 

@@ -5,36 +5,47 @@ import { lstatSync, readdirSync } from "node:fs";
 import { join, relative } from "node:path";
 import type { BuildSpec } from "#compose/spec/build.ts";
 import { secretFilesOf } from "#compose/x-davit/function-files.ts";
+import type { Danger } from "#core/base/errors.ts";
 import { quoteWord } from "#core/base/shell-word.ts";
 import { tryRead } from "#disk/read-file.ts";
-import type { CliContext } from "../../base/context.ts";
+import { type CliContext, printInfo } from "../../base/context.ts";
 import type { ComposeResult } from "../load/compose-files.ts";
-import { ask, type Conflict, warn } from "../project/conflict.ts";
 import { registryNames } from "./build.ts";
 import { ignoreFileOf, isExcluded, readIgnoreRules } from "./docker-ignore.ts";
 import { parseCopies, readDockerfile } from "./dockerfile.ts";
+import { prepareComparison } from "./stale-images.ts";
 
 const ENV_FILE = /^\.env(\.|$)|\.env$/;
 const TEMPLATE = /\b(example|sample|template|dist|defaults?)\b/;
 
-/** A push to a registry cannot be taken back, so a terminal asks before the build. Returns false if the user declines. */
-export async function confirmPushedEnvFiles(context: CliContext, compose: ComposeResult): Promise<boolean> {
-  if (!context.canPrompt) return true;
-  const builds = compose.builds.filter((spec) => registryNames(spec).length > 0);
-  for (const conflict of findConflicts(context, { ...compose, builds }))
-    if (!(await ask(context, conflict, "Push the image to its registry anyway?"))) return false;
-  return true;
+/** A push to a registry cannot be taken back. It is no change if the running image came from the same sources. */
+export async function findPushDangers(context: CliContext, compose: ComposeResult): Promise<readonly Danger[]> {
+  const pushed = compose.builds.filter((spec) => registryNames(spec).length > 0);
+  if (findCopiedFiles(context, compose, pushed).length === 0) return [];
+  const { name } = compose.stack;
+  const services = await (await context.client())("GET /v1/services", { stack: name });
+  const compare = await prepareComparison(context, name);
+  const changed = pushed.filter((spec) => compare(spec, services) !== "same");
+  return findCopiedFiles(context, compose, changed).map(({ message, hint }) => ({
+    kind: "secret_in_image",
+    subject: name,
+    message: `${message}, which goes to a registry. Whoever gets the image may read these values`,
+    hint,
+  }));
 }
 
-/** Call it after the build, whose output would push the warning off the screen. */
+/** Such an image stays in the cluster. Call it after the build, whose output would push the warning off the screen. */
 export function warnOfCopiedEnvFiles(context: CliContext, compose: ComposeResult): void {
-  for (const conflict of findConflicts(context, compose)) warn(context, conflict);
+  const stored = compose.builds.filter((spec) => registryNames(spec).length === 0);
+  for (const { message, hint } of findCopiedFiles(context, compose, stored))
+    printInfo(context, `warning: ${message}, so whoever gets the image may read these values\nhint: ${hint}`);
 }
 
-function findConflicts(
+function findCopiedFiles(
   { cwd }: CliContext,
-  { stack, builds, merged, directory, env }: ComposeResult,
-): readonly Conflict[] {
+  { stack, merged, directory, env }: ComposeResult,
+  builds: readonly BuildSpec[],
+): readonly Pick<Danger, "message" | "hint">[] {
   const files = [...env.files, ...secretFilesOf({ directory, environment: env.variables.values }, merged)];
   const copying = builds
     .map((spec) => ({ spec, paths: findCopied(spec, files) }))
@@ -44,9 +55,7 @@ function findConflicts(
     const services = group.map(({ spec }) => spec.service).join(", ");
     const command = `printf '\\n%s\\n' ${names.map(quoteWord).join(" ")} >> ${quoteWord(relative(cwd, ignoreFile))}`;
     return {
-      stack: stack.name,
-      verb: "build",
-      reason: `copies ${names.join(", ")} into the build of ${services}, so whoever gets the image may read these values`,
+      message: `stack ${stack.name} copies ${names.join(", ")} into the build of ${services}`,
       hint: `if the build needs such a file, name it in a COPY line. Otherwise leave it out:\n${command}`,
     };
   });

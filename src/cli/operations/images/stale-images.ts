@@ -27,6 +27,26 @@ export function findOneOffImages(
   return new Set(unusable.map(({ image }) => normalizeImageName(image)));
 }
 
+type SourcesComparison = (spec: BuildSpec, services: readonly ServiceView[]) => "same" | "other" | "unknown";
+
+/** Returns a function that compares the sources of a build with those of the image that its service runs. */
+export async function prepareComparison(context: CliContext, stack: string): Promise<SourcesComparison> {
+  const client = await context.client();
+  const images = await listIfSupported(client("GET /v1/images"));
+  const project = await findRecordedProject(client, stack);
+  const hashSources = createSourcesHasher();
+  return (spec, services) => {
+    const running = services.find(({ name }) => name === `${stack}_${spec.service}`)?.image;
+    const known =
+      images.find((image) => image.reference === running && image.stack === stack) ??
+      project?.inputs?.builds?.find(({ image }) => image === running);
+    const builtHash = known?.build?.sourcesHash;
+    const localHash = builtHash && hashSources(spec);
+    if (localHash === undefined) return "unknown";
+    return localHash === builtHash ? "same" : "other";
+  };
+}
+
 /** Call it before the deployment, and the result with the deployed services. Ignores an image whose sources are unknown. */
 export async function createStaleImageWarner(
   context: CliContext,
@@ -34,19 +54,9 @@ export async function createStaleImageWarner(
   builds: readonly BuildSpec[],
 ): Promise<(services: readonly ServiceView[]) => void> {
   if (builds.length === 0) return () => undefined;
-  const client = await context.client();
-  const images = await listIfSupported(client("GET /v1/images"));
-  const project = await findRecordedProject(client, stack.name);
-  const hashSources = createSourcesHasher();
+  const compare = await prepareComparison(context, stack.name);
   return (services) => {
-    const stale = builds.filter((spec) => {
-      const running = services.find(({ name }) => name === `${stack.name}_${spec.service}`)?.image;
-      const known =
-        images.find((image) => image.reference === running && image.stack === stack.name) ??
-        project?.inputs?.builds?.find(({ image }) => image === running);
-      const builtHash = known?.build?.sourcesHash;
-      return builtHash !== undefined && (hashSources(spec) ?? builtHash) !== builtHash;
-    });
+    const stale = builds.filter((spec) => compare(spec, services) === "other");
     if (stale.length > 0)
       printInfo(
         context,

@@ -7,18 +7,41 @@ import type { CliContext } from "../../base/context.ts";
 
 const TIMEOUT_MS = 5_000;
 const MAX_AUTHOR_CHARS = 200;
+const MAX_BRANCH_CHARS = 255;
+
+/** Rejects if Git ends with another exit code than 0. */
+export async function runGit({ env }: CliContext, folder: string, ...args: readonly string[]): Promise<string> {
+  const options = { cwd: folder, env, timeout: TIMEOUT_MS };
+  return (await promisify(execFile)("git", ["--no-optional-locks", ...args], options)).stdout;
+}
 
 /** Returns undefined if the folder is not in a Git checkout with a commit, or if Git is not installed. */
-export async function readGitSource({ env }: CliContext, folder: string): Promise<VersionSource | undefined> {
-  const git = async (...args: readonly string[]): Promise<string> => {
-    const options = { cwd: folder, env, timeout: TIMEOUT_MS };
-    return (await promisify(execFile)("git", ["--no-optional-locks", ...args], options)).stdout;
-  };
+export async function readGitSource(context: CliContext, folder: string): Promise<VersionSource | undefined> {
+  const linesOf = async (...args: readonly string[]): Promise<readonly string[]> =>
+    (await runGit(context, folder, ...args)).split("\n");
   try {
-    const [commit = "", author = ""] = (await git("log", "-1", "--no-show-signature", "--format=%H%n%an")).split("\n");
-    const diffSummary = await git("diff", "--shortstat", "--no-ext-diff", "HEAD", "--", ".");
-    return { commit, author: author.slice(0, MAX_AUTHOR_CHARS), hasLocalChanges: diffSummary !== "" };
+    const [commit = "", author = "", seconds] = await linesOf(
+      "log",
+      "-1",
+      "--no-show-signature",
+      "--format=%H%n%an%n%ct",
+    );
+    const [[diffSummary], [isShallow, name = "HEAD"]] = await Promise.all([
+      linesOf("diff", "--shortstat", "--no-ext-diff", "HEAD", "--", "."),
+      linesOf("rev-parse", "--is-shallow-repository", "--abbrev-ref", "HEAD"),
+    ]);
+    const branch = { name: name.slice(0, MAX_BRANCH_CHARS), committedAtMs: Number(seconds) * 1_000 };
+    return {
+      commit,
+      author: author.slice(0, MAX_AUTHOR_CHARS),
+      hasLocalChanges: diffSummary !== "",
+      ...(isShallow === "false" && name !== "HEAD" && { branch }),
+    };
   } catch {
     return undefined;
   }
+}
+
+export function withoutBranch({ branch: _branch, ...source }: VersionSource): VersionSource {
+  return source;
 }

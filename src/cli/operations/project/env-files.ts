@@ -7,15 +7,15 @@ import { envFileVariables, type UnsetVariables, unsetVariables, usedVariables } 
 import { RECORDED_ENV_LIMITS } from "#contract/base/constants.ts";
 import type { StackInputs } from "#contract/services/service-spec.ts";
 import { deepEqual } from "#core/base/canonical.ts";
+import type { Danger } from "#core/base/errors.ts";
 import { quoteWord } from "#core/base/shell-word.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import type { CliContext } from "../../base/context.ts";
-import { toSingleLine } from "../../base/sanitize.ts";
 import type { ComposeResult } from "../load/compose-files.ts";
-import { ask, type Conflict, refusal, warn } from "./conflict.ts";
 import { findRecordedProject } from "./other-project.ts";
 
 type RecordedEnv = NonNullable<StackInputs["env"]>;
-type DeployFlags = { readonly dryRun: boolean; readonly build: boolean };
+type DeployFlags = { readonly build: boolean };
 
 /**
  * Returns what a deployment records. Values are never among it. A variable stays recorded while the shell stands in for
@@ -52,39 +52,50 @@ function describeEnv({ cwd }: CliContext, { env, directory, merged, stack }: Com
   return { files: files.slice(0, RECORDED_ENV_LIMITS.files), variables };
 }
 
-/** Returns false if the user declines. Throws `conflict` if other files would empty values. `run` passes no flags. */
-export async function confirmEnvFiles(
+/** `run` passes no flags, because its container replaces no value. */
+export async function findEnvDangers(
   context: CliContext,
   compose: ComposeResult,
   flags?: DeployFlags,
-): Promise<boolean> {
-  const { name: stack } = compose.stack;
+): Promise<readonly Danger[]> {
+  const { name: subject } = compose.stack;
   const recorded = await findRecordedEnv(context, compose);
-  if (recorded === undefined) return true;
+  if (recorded === undefined) return [];
   const { files, variables } = describeEnv(context, compose);
   const hasSameFiles = deepEqual(recorded.files, files);
   const suspects =
     flags === undefined ? [] : recorded.variables.filter((name) => !hasSameFiles || !variables.includes(name));
   const { emptied, changed } = await findUnset(context, compose, suspects, flags?.build === true);
-  if (hasSameFiles && changed.length === 0) return true;
-  const toEmpty =
-    emptied.length === 0 ? "" : `. To empty a variable on purpose, write ${emptied[0]}= before the command`;
-  const [reason, hint, question] = hasSameFiles
-    ? [
-        `loses the value of ${listVariables(changed)} in this deployment, because its env files no longer set it`,
-        "to keep a value, add its line again",
-        `Deploy ${stack} without ${listVariables(changed)}?`,
-      ]
-    : [
-        `was deployed with ${listFiles(recorded.files)}, but this command reads ${listFiles(files)}${describeLoss({ emptied, changed })}`,
-        `${howToUse(context, compose, recorded)}${flags === undefined ? ". --deployed uses the deployed values" : toEmpty}`,
-        `Use ${listFiles(files)} for ${stack}?`,
-      ];
-  const conflict: Conflict = { stack, verb: "deploy", reason: toSingleLine(reason), hint: toSingleLine(hint) };
-  if (flags?.dryRun === true) return warn(context, conflict);
-  // A script may have removed a line on purpose.
-  if (!hasSameFiles && emptied.length > 0) throw refusal(conflict);
-  return context.canPrompt ? await ask(context, conflict, question) : warn(context, conflict);
+  if (hasSameFiles) {
+    if (changed.length === 0) return [];
+    const message = `stack ${subject} would lose the value of ${listVariables(changed)}, because its env files no longer set it`;
+    return [{ kind: "value_lost", subject, message, hint: "to keep a value, add its line again" }];
+  }
+  // A project's first env file usually brings new variables, or takes over the values that its Compose file had.
+  if (recorded.files.length === 0 && !(await replacesValues(context, compose))) return [];
+  const message = `stack ${subject} was deployed with ${listFiles(recorded.files)}, but this command reads ${listFiles(files)}${describeLoss({ emptied, changed })}`;
+  const hint = `${howToUse(context, compose, recorded)}${flags === undefined ? ". --deployed uses the deployed values" : ""}`;
+  return [{ kind: "other_env_files", subject, message, hint }];
+}
+
+async function replacesValues(context: CliContext, compose: ComposeResult): Promise<boolean> {
+  return (await readUpdates(context, compose)).some(({ deployed, next }) =>
+    Object.entries(deployed.template.container.env).some(
+      ([name, value]) => value !== "" && (next.template.container.env[name] ?? value) !== value,
+    ),
+  );
+}
+
+async function readUpdates(
+  context: CliContext,
+  { stack }: ComposeResult,
+): Promise<readonly { readonly deployed: ServiceSpec; readonly next: ServiceSpec }[]> {
+  const client = await context.client();
+  const updates = (await client("GET /v1/services", { stack: stack.name })).map(async ({ id, name }) => {
+    const next = stack.services.find((service) => service.name === name);
+    return next === undefined ? [] : { deployed: (await client("GET /v1/services/{ref}", { ref: id })).spec, next };
+  });
+  return (await Promise.all(updates)).flat();
 }
 
 function describeLoss({ emptied, changed }: UnsetVariables): string {
@@ -95,19 +106,14 @@ function describeLoss({ emptied, changed }: UnsetVariables): string {
 /** Returns those of `suspects` whose absence changes a deployed service. */
 async function findUnset(
   context: CliContext,
-  { stack, merged, env }: ComposeResult,
+  compose: ComposeResult,
   suspects: readonly string[],
   isBuilt: boolean,
 ): Promise<UnsetVariables> {
   if (suspects.length === 0) return { emptied: [], changed: [] };
-  const client = await context.client();
-  const searches = (await client("GET /v1/services", { stack: stack.name })).map(async ({ id, name }) => {
-    const next = stack.services.find((service) => service.name === name);
-    if (next === undefined) return [];
-    const { spec: deployed } = await client("GET /v1/services/{ref}", { ref: id });
-    return unsetVariables(merged, env.variables.values, { deployed, next, isBuilt });
-  });
-  const found = (await Promise.all(searches)).flat();
+  const found = (await readUpdates(context, compose)).map((update) =>
+    unsetVariables(compose.merged, compose.env.variables.values, { ...update, isBuilt }),
+  );
   return {
     emptied: suspects.filter((name) => found.some(({ emptied }) => emptied.includes(name))),
     changed: suspects.filter((name) => found.some(({ changed }) => changed.includes(name))),

@@ -1,11 +1,11 @@
-// Stops a command that takes its stack's name from a folder, if that stack belongs to another project. On a terminal it
-// asks, and otherwise it refuses.
+// Stops a command that takes its stack's name from a folder, if that stack may belong to another project.
 
 import { basename, dirname } from "node:path";
 import type { DavitClient } from "#client/types.ts";
 import type { StackProject } from "#contract/services/service-spec.ts";
 import type { RecordedProjectView } from "#contract/services/stacks.ts";
-import { ignoreNotFound } from "#core/base/errors.ts";
+import { dangersError } from "#core/base/dangers.ts";
+import { type Danger, ignoreNotFound } from "#core/base/errors.ts";
 import {
   type DeployedStack,
   findProjectDifference,
@@ -17,10 +17,10 @@ import {
 } from "#core/facts/stacks/stack-projects.ts";
 import { functionStackName } from "#core/model/functions/function.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
+import { Consent } from "../../base/consent.ts";
 import type { CliContext } from "../../base/context.ts";
 import { sanitize, toSingleLine } from "../../base/sanitize.ts";
 import { findStackOfFolder } from "../load/compose-files.ts";
-import { ask, type Conflict, refusal, warn } from "./conflict.ts";
 import { loadAllProfiles } from "./file-differences.ts";
 import { type ProjectFlags, toComposeFlags } from "./project.ts";
 
@@ -34,97 +34,77 @@ type Deployment = LocalProject & {
 };
 
 type GuardFlags = ProjectFlags & { readonly dryRun?: boolean; readonly yes?: boolean; readonly volumes?: boolean };
-type Verb =
-  | "change"
-  | "remove"
-  | "start"
-  | "stop"
-  | "restart"
-  | "roll back"
-  | "run a container in"
-  | "run a command in"
-  | "copy into"
-  | "connect to";
 
 /** Leaves room for a number in the 24 characters of a function's name. */
 const MAX_SUGGESTED_CHARS = 20;
 
-/** Returns false if the user declines. Throws `conflict` if there is no terminal. */
-export async function confirmDeployment(
+export async function findProjectDangers(
   context: CliContext,
   deployment: Deployment,
-  flags: { readonly dryRun: boolean; readonly build?: boolean; readonly removeOrphans?: boolean },
-): Promise<boolean> {
+  flags: { readonly build?: boolean; readonly removeOrphans?: boolean },
+): Promise<readonly Danger[]> {
   const { stack, serviceNames, functionName } = deployment;
   const client = await context.client();
   const deployed = await readDeployedStack(client, stack.name);
   const outline = { ...outlineOf(stack), ...(serviceNames && { services: serviceNames }) };
   const onlyAdds = deployment.isPartial === true && !deployed.services.some((name) => outline.services.includes(name));
   const difference = findProjectDifference(deployed, deployment, onlyAdds ? undefined : outline);
-  if (difference === undefined) return true;
-  if (difference === "folder" && flags.build !== true && (await changesNothing(client, stack))) return true;
+  if (difference === undefined) return [];
+  if (flags.removeOrphans === true && (difference === "services" || difference === "rewritten")) return [];
+  if (difference === "folder" && flags.build !== true && (await changesNothing(client, stack))) return [];
   const name = await suggestName(client, deployment);
   const inFile = functionName === undefined ? `, or write 'name: ${name}' in the Compose file` : "";
   const toReplace =
     difference === "rewritten" ? "" : `. To replace what is there, add --name ${functionName ?? stack.name} once`;
   const hint = `to deploy this project beside it, add --name ${name}${inFile}${toReplace}`;
-  const conflict = { stack: stack.name, verb: "deploy", reason: describe(difference, deployed), hint };
-  const isRequested = flags.removeOrphans === true && (difference === "services" || difference === "rewritten");
-  if (flags.dryRun || isRequested || (isLikelyEdit(difference) && !context.canPrompt)) return warn(context, conflict);
   const taken = [...deployed.services, ...deployed.routes, ...(deployed.hasData ? ["the stack's data"] : [])];
-  return await ask(context, conflict, `Let this project take over ${taken.join(", ")}?`);
+  const message = `stack ${stack.name} ${describe(difference, deployed)}. This project would take over ${taken.join(", ")}`;
+  return [{ kind: isLikelyEdit(difference) ? "stack_replaced" : "other_project", subject: stack.name, message, hint }];
 }
 
-/**
- * Like `confirmDeployment`, for the other commands that can harm this folder's stack. `names` are the services on the
- * command line. `--yes` is no answer, because the user wrote it for their own stack.
- */
-export async function confirmFolderStack(
+/** For the commands besides `deploy` that can harm this folder's stack. `names` are the services on the command line. */
+export async function requireOwnStack(
   context: CliContext,
   flags: GuardFlags,
-  verb: Verb,
   names: readonly string[] = [],
-): Promise<boolean> {
-  const conflict = await findFolderConflict(context, flags, verb, names);
-  if (conflict === undefined) return true;
-  if (flags.dryRun === true) return warn(context, conflict);
-  if (flags.yes === true) throw refusal(conflict);
-  return await ask(context, conflict, `Really ${verb} ${conflict.stack}?`);
+): Promise<void> {
+  await new Consent(context, flags).require(await findFolderDangers(context, flags, names));
 }
 
-/** Like `confirmFolderStack`, but never asks, because the arguments of a command are resolved in parallel. */
+/** Like `requireOwnStack`, but never asks, because the arguments of a command are resolved in parallel. */
 export async function checkShortName(context: CliContext, serviceKey: string): Promise<void> {
-  const conflict = await findFolderConflict(context, {}, "change", [serviceKey]);
-  if (conflict !== undefined) throw refusal(conflict);
+  const dangers = await findFolderDangers(context, {}, [serviceKey]);
+  if (dangers.length > 0) throw dangersError(dangers, undefined);
 }
 
-async function findFolderConflict(
+export async function findFolderDangers(
   context: CliContext,
   flags: GuardFlags,
-  verb: Verb,
   names: readonly string[],
-): Promise<Conflict | undefined> {
+  isRemoval = false,
+): Promise<readonly Danger[]> {
   const folder = await findStackOfFolder(context, toComposeFlags(flags));
-  if (folder === undefined || (!folder.isNamedAfterFolder && flags.volumes !== true)) return undefined;
+  if (folder === undefined || (!folder.isNamedAfterFolder && flags.volumes !== true)) return [];
   const { name: stack, serviceKeys } = folder;
   const deployed = await readDeployedStack(await context.client(), stack);
   const shortNames = names.filter(
     (name) => serviceKeys.includes(name) || deployed.services.includes(`${stack}_${name}`),
   );
-  if (names.length > 0 && shortNames.length === 0) return undefined;
+  if (names.length > 0 && shortNames.length === 0) return [];
   const relation = deployed.project && relationOf(deployed.project, folder.project);
   // These commands often run with other variables or files than the deployment. So a difference in the file alone stops
   // only a removal.
-  if (verb !== "remove" && relation !== "other" && relation !== "elsewhere") return undefined;
+  if (!isRemoval && relation !== "other" && relation !== "elsewhere") return [];
   const spec = await loadAllProfiles(context, flags);
   const difference = findProjectDifference(deployed, folder, spec && outlineOf(spec));
   if (difference === undefined || (isLikelyEdit(difference) && !(flags.volumes === true && deployed.hasData)))
-    return undefined;
+    return [];
   const remedy = difference === "rewritten" ? `run davit stack rm --volumes ${stack}` : howToName(stack, shortNames);
-  return { stack, verb, reason: describe(difference, deployed), hint: `if you mean that stack, ${remedy}` };
+  const message = `stack ${stack} ${describe(difference, deployed)}`;
+  return [{ kind: "other_project", subject: stack, message, hint: `if you mean that stack, ${remedy}` }];
 }
 
-/** Such a difference stops no script, unless that deletes data. */
+/** The file itself may have changed so much. */
 function isLikelyEdit(difference: ProjectDifference): boolean {
   return difference === "rewritten" || difference === "domain";
 }

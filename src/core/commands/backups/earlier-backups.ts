@@ -6,6 +6,7 @@ import { secretNamesOf } from "../../backups/login.ts";
 import type { ListingResult } from "../../backups/presence.ts";
 import { isRepositoryMissing, isWrongPassword } from "../../backups/volume-backups.ts";
 import { quoteWord } from "../../base/shell-word.ts";
+import { clusterOf } from "../../facts/nodes/nodes.ts";
 import { uncopyableReason } from "../../facts/volumes/volume-transfers.ts";
 import type { VolumeSpec } from "../../model/services/service-spec.ts";
 import { type BackupSource, PASSWORD_SECRET } from "../../model/volumes/volume-backup.ts";
@@ -25,20 +26,25 @@ export function describeEarlierBackups(
   result: ListingResult,
 ): EarlierBackupsView | undefined {
   const { volume, repository } = source;
-  const found = (backups: string, hint: string): EarlierBackupsView => ({
+  const found = (backups: string, hint: string, isFromEarlierCluster: boolean): EarlierBackupsView => ({
     volume,
     result: "found",
+    isFromEarlierCluster,
     message: `the volume ${volume} is new, but ${repository} has ${backups}. A deployment does not restore them`,
     hint,
   });
   if ("snapshots" in result) {
-    const { length } = result.snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
+    const complete = result.snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
+    const { length } = complete;
+    const isEarlier = complete.some(({ atMs }) => atMs < clusterOf(state).createdAtMs);
     const backups = length === 1 ? "a backup" : `${length} backups`;
-    return length === 0 ? undefined : found(`${backups} of it`, `to get that data, run ${restoreSteps(state, source)}`);
+    return length === 0
+      ? undefined
+      : found(`${backups} of it`, `to get that data, run ${restoreSteps(state, source)}`, isEarlier);
   }
   if (isRepositoryMissing(result.error)) return undefined;
   if (isWrongPassword(result.error))
-    return found("backups of it with another password", `to get that data, ${stepsWithOldKey(state, source)}`);
+    return found("backups of it with another password", `to get that data, ${stepsWithOldKey(state, source)}`, true);
   return {
     volume,
     result: "unknown",

@@ -137,14 +137,14 @@ function differences(path: string, before: unknown, after: unknown): readonly st
   if (description !== "") return [description];
   if (!isObject(before) || !isObject(after))
     return [`${displayPath(path)} ${formatValue(before)} → ${formatValue(after)}`];
-  const fields = [...new Set([...Object.keys(before), ...Object.keys(after)])].sort(imageFirstThenByName);
+  const fields = [...new Set([...Object.keys(before), ...Object.keys(after)])].sort(importantFirst);
   return fields.flatMap((field) => differences(path === "" ? field : `${path}.${field}`, before[field], after[field]));
 }
 
-/** Orders field names so that `template.container.image` is compared first. Other fields are sorted by name. */
-function imageFirstThenByName(a: string, b: string): number {
-  const imagePath = ["template", "container", "image"];
-  return Number(imagePath.includes(b)) - Number(imagePath.includes(a)) || (a < b ? -1 : 1);
+/** Orders field names so that the image and the ports come first, and no long list hides them. */
+function importantFirst(a: string, b: string): number {
+  const ranks = ["image", "container", "ports", "template"];
+  return ranks.indexOf(b) - ranks.indexOf(a) || (a < b ? -1 : 1);
 }
 
 function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
@@ -247,7 +247,7 @@ function routesByKey(value: unknown): ReadonlyMap<string, IngressSpec> {
   return new Map(list.map((route) => [routeKey(route), route]));
 }
 
-function formatPorts(value: unknown): string {
+export function formatPorts(value: unknown): string {
   const list = Array.isArray(value) ? (value as readonly PortSpec[]) : [];
   if (list.length === 0) return "none";
   return list

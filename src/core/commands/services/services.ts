@@ -7,6 +7,7 @@ import { optionalField } from "../../base/optional-field.ts";
 import { dashboardOf } from "../../facts/access/dashboard.ts";
 import { inheritedSkip, withCompletedVersions, withSkipIfCompleted } from "../../facts/services/completed-versions.ts";
 import { currentVersion, specOf } from "../../facts/services/current-version.ts";
+import { wasReplacedAfterFailure } from "../../facts/services/rollouts.ts";
 import { sidecarsByMainId } from "../../facts/services/sidecars.ts";
 import { rollbackTarget, versionsOf } from "../../facts/services/versions.ts";
 import { removedNeedOf } from "../../facts/stacks/removed-needs.ts";
@@ -179,6 +180,15 @@ export function rollbackService(input: ServiceRef & { readonly targetVersion?: n
         hint: "change the Compose file and run davit deploy",
       });
     }
+    const target = state.serviceVersion.get(versionKey(service.id, targetVersion));
+    if (input.targetVersion === undefined && target !== undefined && wasReplacedAfterFailure(target))
+      throw new DavitError(
+        "conflict",
+        `cannot roll back ${service.name}: its earlier version ${targetVersion} has never worked`,
+        {
+          hint: `deploy a corrected file, or try it again with davit service rollback ${service.name} --to ${targetVersion}`,
+        },
+      );
     if (!storedVersions.includes(targetVersion)) {
       throw new DavitError("not_found", `cannot roll back ${service.name}: there is no version ${targetVersion}`, {
         hint: `available versions: ${storedVersions.join(", ")}`,
@@ -189,7 +199,7 @@ export function rollbackService(input: ServiceRef & { readonly targetVersion?: n
         hint: chooseHint,
       });
     }
-    const targetSpec = state.serviceVersion.get(versionKey(service.id, targetVersion))?.spec;
+    const targetSpec = target?.spec;
     throwIfInvalid(
       `roll back ${service.name}`,
       findDashboardConflicts(targetSpec ? [targetSpec] : [], dashboardOf(state)),

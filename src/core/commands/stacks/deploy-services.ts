@@ -18,6 +18,7 @@ import { releaseAddress, needsVirtualAddress } from "../network/service-address.
 import {
   describeModeChange,
   describeSpecChange,
+  formatPorts,
   joinDifferences,
   renderMode,
   renderRoutes,
@@ -98,6 +99,7 @@ function createService(deploy: DeployContext, spec: ServiceSpec): void {
   const description = [
     shortReference(spec.template.container.image),
     renderMode(spec.mode),
+    ...(spec.template.ports.length === 0 ? [] : [`ports ${formatPorts(spec.template.ports)}`]),
     ...portDescriptions,
     ...renderRoutes(spec.ingress ?? []),
   ].join(", ");

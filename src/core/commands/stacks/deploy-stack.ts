@@ -6,11 +6,14 @@ import type { DeployStepView } from "#contract/services/stacks.ts";
 import { DavitError } from "../../base/errors.ts";
 import { dashboardOf } from "../../facts/access/dashboard.ts";
 import { deploymentsOf } from "../../facts/cluster/deployments.ts";
+import { findLeftData } from "../../facts/dangers/left-data.ts";
+import { ambiguousNameWarnings } from "../../facts/dangers/shared-names.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { findKeptImage, keptImageWarnings } from "../../facts/services/rolled-back-images.ts";
 import { historyChanges } from "../../facts/stacks/deployment-history.ts";
 import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
 import type { MissingItem } from "../../model/cluster/restore.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 import { namedConfigsOf } from "../../model/services/named-config.ts";
 import { type ServiceSpec, type StackSpec, withImage } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
@@ -35,7 +38,6 @@ import { addConfigEvent, servicesUsingConfig, storeConfigs } from "../services/c
 import { checkAnonymousVolumeNames } from "../volumes/anonymous-volumes.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { globalVolumeWarnings } from "../warnings/check-global-volumes.ts";
-import { swappedVolumeWarnings } from "../warnings/check-swapped-volumes.ts";
 import {
   protectionWarnings,
   unlistedVolumeWarnings,
@@ -69,11 +71,16 @@ export type DeployResult = {
 };
 
 /**
- * Changes the stack to match `desired`. `secrets` are the secret values sent with it. Throws `invalid_input` with all
- * errors, `conflict`, `already_exists`, `not_yet` or `not_supported`.
+ * Changes the stack to match `desired`. `secrets` are the secret values sent with it. The services in `keptNames` stay
+ * as they are, although `desired` lacks them. Throws `invalid_input` with all errors, `conflict`, `already_exists`,
+ * `not_yet` or `not_supported`.
  */
-export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret[] = []): Command<DeployResult> {
-  return deployScope("whole", desired, secrets);
+export function deployStack(
+  desired: StackSpec,
+  secrets: readonly IncomingSecret[] = [],
+  keptNames: readonly string[] = [],
+): Command<DeployResult> {
+  return deployScope(keptNames, desired, secrets);
 }
 
 /**
@@ -81,20 +88,21 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
  * restarts no dependents. Throws like `deployStack`.
  */
 export function deployPartOfStack(desired: StackSpec, secrets: readonly IncomingSecret[] = []): Command<DeployResult> {
-  return deployScope("part", desired, secrets);
+  return deployScope("all", desired, secrets);
 }
 
 function deployScope(
-  scope: "whole" | "part",
+  keptNames: readonly string[] | "all",
   desired: StackSpec,
   secrets: readonly IncomingSecret[],
 ): Command<DeployResult> {
-  const isWhole = scope === "whole";
+  const isWhole = keptNames !== "all";
   return (state, context) => {
-    const keptServices = isWhole ? [] : unlistedServices(state, desired);
+    const keptServices = unlistedServices(state, desired).filter(({ name }) => !isWhole || keptNames.includes(name));
     const { spec, warnings: folderWarnings } = resolveStack(state, { desired, keptServices }, secrets, context);
-    if (isWhole) checkStack(spec, specsOutsideStack(state, spec.name), context);
-    else checkPartOfStack(spec, keptServices, specsOutsideStack(state, spec.name), context);
+    const outside = specsOutsideStack(state, spec.name);
+    if (isWhole && keptServices.length === 0) checkStack(spec, outside, context);
+    else checkPartOfStack(spec, keptServices, outside, context);
     checkRoutes(state, spec);
     const complete = withPreviousFiles(state, spec, context);
     const allServices = [...keptServices, ...complete.services];
@@ -103,20 +111,24 @@ function deployScope(
       : new Set<string>();
     const deploy = beginDeployment(state, context, spec, allServices, servicesToRestart);
     deploy.steps.push(...secrets.map((secret) => storeSecret(state, secret, spec.name, context, deploy.changeSet)));
-    if (isWhole) removeUnlistedSecrets(deploy, spec.services, secrets);
+    if (isWhole) removeUnlistedSecrets(deploy, allServices, secrets);
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
     for (const service of complete.services) deployService(deploy, service, allServices);
-    finishDeployment(deploy, spec, isWhole);
+    finishDeployment(deploy, spec, isWhole, isWhole ? keptServices : []);
     const outcome = deploy.changeSet.finish(undefined);
     checkCancelsDataRollback(state, spec.name, outcome.changes);
+    const leftData = findLeftData(state, spec);
     const warnings = [
-      ...(isWhole ? unlistedVolumeWarnings(state, spec) : missingDependencyWarnings(spec.services, allServices)),
+      ...(isWhole
+        ? unlistedVolumeWarnings(state, spec, keptServices)
+        : missingDependencyWarnings(spec.services, allServices)),
       ...folderWarnings,
       ...volumeReplicaWarnings(state, { ...spec, services: allServices }),
       ...serviceWarnings(state, spec.services),
       ...sharedVolumeWarnings(state, spec, allServices),
-      ...swappedVolumeWarnings(state, spec),
+      ...leftData.warnings,
+      ...ambiguousNameWarnings(state, stateAfter(state, outcome.changes)),
       ...missingStandbyWarnings(spec.services, context),
       ...patternTokenWarnings(state, spec, context),
       ...keptImageWarnings(state, desired),
@@ -126,7 +138,7 @@ function deployScope(
     const isResolved = (item: MissingItem): boolean =>
       (isWhole && isPartOfStack(item, spec.name)) || isInDeployment(item, spec, secrets);
     const result = { stack: spec.name, steps: deploy.steps, warnings };
-    return withMissingItemsResolved(state, isResolved, { ...outcome, result });
+    return withMissingItemsResolved(state, isResolved, { ...outcome, result, dangers: leftData.dangers });
   };
 }
 

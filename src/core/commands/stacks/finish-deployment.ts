@@ -4,14 +4,19 @@ import { deepEqual } from "../../base/canonical.ts";
 import { servicesOfStack } from "../../facts/cluster/deployments.ts";
 import { currentRolloutOf, isInProgress } from "../../facts/services/rollouts.ts";
 import type { Service } from "../../model/records.ts";
-import type { StackSpec } from "../../model/services/service-spec.ts";
+import type { ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
 import { removeNetworks } from "./deploy-networks.ts";
 import { type DeployContext, stateSoFar } from "./deployment.ts";
 import { deploymentChanges } from "./record-deployment.ts";
 import { removeLast } from "./remove-services.ts";
 
-/** A deployment of some services removes only those that have left the file before. */
-export function finishDeployment(deploy: DeployContext, spec: StackSpec, isWhole: boolean): void {
+/** A deployment of some services removes only those that have left the file before. A whole one spares `kept`. */
+export function finishDeployment(
+  deploy: DeployContext,
+  spec: StackSpec,
+  isWhole: boolean,
+  kept: readonly ServiceSpec[],
+): void {
   const { state, context, changeSet, stack } = deploy;
   const names = new Set(spec.services.map(({ name }) => name));
   const listed = servicesOfStack(stateSoFar(deploy), stack).filter(({ name }) => names.has(name));
@@ -20,10 +25,13 @@ export function finishDeployment(deploy: DeployContext, spec: StackSpec, isWhole
     ...changed,
     ...listed.filter((service) => !changed.includes(service) && isBeingUpdated(deploy, service)),
   ];
-  const unwanted = servicesOfStack(state, stack).filter(
-    (service) => !names.has(service.name) && (isWhole || (service.leaving !== undefined && changed.length > 0)),
-  );
-  const networks = new Set(spec.networks.map(({ name }) => name));
+  const unwanted = servicesOfStack(state, stack)
+    .filter(({ name }) => !names.has(name) && !kept.some((one) => one.name === name))
+    .filter(({ leaving }) => isWhole || (leaving !== undefined && changed.length > 0));
+  const networks = new Set([
+    ...spec.networks.map(({ name }) => name),
+    ...kept.flatMap(({ template }) => template.networks.map(({ network }) => network)),
+  ]);
   const removed = removeLast(deploy, unwanted, awaited, isWhole ? networks : undefined);
   const after = stateSoFar(deploy);
   const stillUsed = servicesOfStack(after, stack).flatMap(({ leaving }) => leaving?.networks ?? []);

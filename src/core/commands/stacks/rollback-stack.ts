@@ -3,9 +3,15 @@
 
 import { deepEqual } from "../../base/canonical.ts";
 import { byName } from "../../base/compare.ts";
-import { DavitError } from "../../base/errors.ts";
+import { type Danger, DavitError } from "../../base/errors.ts";
 import { optionalField } from "../../base/optional-field.ts";
-import { deploymentToUndo, finalVersionOf, servicesOfStack } from "../../facts/cluster/deployments.ts";
+import {
+  deploymentToReturnTo,
+  deploymentToUndo,
+  finalVersionOf,
+  type History,
+  servicesOfStack,
+} from "../../facts/cluster/deployments.ts";
 import { upToDateTasks } from "../../facts/services/completion.ts";
 import { currentVersion, specOf } from "../../facts/services/current-version.ts";
 import { currentRolloutOf, isInProgress } from "../../facts/services/rollouts.ts";
@@ -55,37 +61,31 @@ import { addStep, type DeployContext, nameTakenError, stateSoFar } from "./deplo
 import { deploymentChanges } from "./record-deployment.ts";
 import { markLeaving, removeLast } from "./remove-services.ts";
 
-export type RollbackResult = DeployResult & {
-  readonly returnsTo?: Pick<Deployment, "number" | "createdAtMs">;
-  /** What the rollback would also do with the user's consent. */
-  readonly needsConsent: readonly string[];
-};
+export type RollbackResult = DeployResult & { readonly returnsTo: Pick<Deployment, "number" | "createdAtMs"> };
 
 /**
- * With `hasConsent`, it also undoes earlier changes, and removes added services that have data. Throws `not_found` for
- * an unknown stack, and `conflict` if there is nothing to roll back.
+ * Undoing earlier changes and removing added services that have data are dangers, unless `mayGoFurther` is set. Throws
+ * `not_found` for an unknown stack, and `conflict` if there is nothing to roll back.
  */
-export function rollbackStack(stack: string, hasConsent = false): Command<RollbackResult> {
+export function rollbackStack(stack: string, mayGoFurther = false): Command<RollbackResult> {
   return (state, context) => {
     const services = servicesOfStack(state, stack);
     if (services.length === 0)
       throw new DavitError("not_found", `there is no stack '${stack}'`, { hint: "list the stacks: davit stack ls" });
     checkEditedFiles(state, stack, services);
     const history = currentHistoryOf(state, stack);
-    const goal = rollbackGoalOf(state, history, hasConsent);
-    if (goal === undefined) throw nothingToRollBackError(stack, "it has had no deployment before this one");
+    const goal = rollbackGoalOf(state, history);
+    if (goal === undefined) throw noGoodDeploymentError(stack, history);
     const deploy = beginRollback(state, context, stack);
-    const changed = restoreServices(deploy, goal, deploymentToUndo(history));
+    const changed = restoreServices(deploy, goal);
     const added = services.filter(({ id }) => !goal.services.some((one) => one.id === id));
-    const dataOwners = hasConsent ? [] : added.filter((service) => needsConsentToRemove(deploy, service, changed));
-    const needsConsent = [
-      ...goal.keptChanges,
+    const dataOwners = added.filter((service) => hasDataOfItsOwn(deploy, service, changed));
+    const further = [
+      ...goal.earlierChanges.filter((change) => !dataOwners.some(({ name }) => change === `remove ${name}`)),
       ...dataOwners.map(({ name }) => `remove ${name}, which has data (the data stays)`),
     ];
-    const unwanted = added.filter((service) => !dataOwners.includes(service));
-    const removed = removeLast(deploy, unwanted, changed, new Set(goal.networks.map(({ name }) => name)));
-    if (deploy.steps.length + needsConsent.length === 0)
-      throw nothingToRollBackError(stack, "its last deployment is already rolled back");
+    const removed = removeLast(deploy, added, changed, new Set(goal.deployment.networks.map(({ name }) => name)));
+    if (deploy.steps.length === 0) throw nothingToRollBackError(stack, "its last deployment is already rolled back");
     const after = stateSoFar(deploy);
     restartDependents(
       { ...state, service: new Map([...after.service].filter(([id]) => state.service.has(id))) },
@@ -93,23 +93,37 @@ export function rollbackStack(stack: string, hasConsent = false): Command<Rollba
       changed,
       context,
     );
-    const { number, createdAtMs } = goal.deployment ?? {};
+    const { number, createdAtMs } = goal.deployment;
     const details = {
       isRollback: true,
       isWhole: true,
       removed,
       awaitedIds: new Set(goal.services.flatMap(({ id }) => (isOnItsWay(state, id) ? id : []))),
-      ...(number !== undefined && { returnsTo: number }),
+      returnsTo: number,
     } as const;
     deploy.changeSet.addChanges(deploymentChanges(state, after, stack, context, details));
-    return deploy.changeSet.finish({
-      stack,
-      steps: deploy.steps,
-      warnings: [...deploy.warnings, ...newerDataWarnings(state, stack, changed)],
-      needsConsent,
-      ...(number !== undefined && createdAtMs !== undefined && { returnsTo: { number, createdAtMs } }),
-    });
+    const warnings = [...deploy.warnings, ...newerDataWarnings(state, stack, changed)];
+    return {
+      ...deploy.changeSet.finish({ stack, steps: deploy.steps, warnings, returnsTo: { number, createdAtMs } }),
+      dangers: mayGoFurther || further.length === 0 ? [] : [goesFurtherDanger(goal.deployment, further)],
+    };
   };
+}
+
+function goesFurtherDanger({ stack, number }: Deployment, changes: readonly string[]): Danger {
+  return {
+    kind: "rollback_goes_further",
+    subject: stack,
+    message: `to return to deployment ${number}, its last good one, ${stack} must also ${changes.join(", ")}`,
+    hint: "to undo the last change of only one service, use davit service rollback",
+  };
+}
+
+function noGoodDeploymentError(stack: string, history: History): DavitError {
+  if (history.length < 2) return nothingToRollBackError(stack, "it has had no deployment before this one");
+  return new DavitError("conflict", `cannot roll back ${stack}: none of its earlier deployments has succeeded`, {
+    hint: "deploy a corrected file. To return one service to a version that has worked, use davit service rollback",
+  });
 }
 
 function beginRollback(state: State, context: CommandContext, stack: string): DeployContext {
@@ -142,11 +156,7 @@ export function returnWithData(
     .map((entry) => ({ ...entry, version: finalVersionOf(entry) }));
   const isAtVersion = ({ id, version }: GoalService): boolean => state.service.get(id)?.version === version;
   const others = services.filter((one) => !isAtVersion(one));
-  const changed = restoreServices(
-    deploy,
-    { deployment: target, services: others, networks, keptChanges: [] },
-    undefined,
-  );
+  const changed = restoreServices(deploy, { deployment: target, services: others, earlierChanges: [] });
   const current = servicesOfStack(state, stack);
   const restarted = current.filter(({ id }) => services.some((one) => one.id === id && isAtVersion(one)));
   for (const service of restarted) restartWithData(deploy, service);
@@ -188,41 +198,29 @@ function restartWithData(deploy: DeployContext, before: Service): void {
 }
 
 /** Returns the new records of the services that go back, return, or have gone back by themselves. */
-function restoreServices(
-  deploy: DeployContext,
-  goal: RollbackGoal,
-  undone: Deployment | undefined,
-): readonly Service[] {
+function restoreServices(deploy: DeployContext, goal: RollbackGoal): readonly Service[] {
   const { state, changeSet } = deploy;
   const missing = goal.services.filter(({ id }) => !state.service.has(id));
   const changed = [...returnServices(deploy, missing, goal)];
   for (const wanted of goal.services.toSorted(byName)) {
     const service = state.service.get(wanted.id);
     if (service === undefined) continue;
-    const wasChanged = undone?.services.some(({ id, isChanged }) => id === service.id && isChanged) === true;
     const { leaving } = wanted;
     const next = leaving === undefined ? withoutLeaving(service) : { ...service, leaving };
     if (service.version !== wanted.version) changed.push(revertService(deploy, next, wanted));
     else if (leaving !== undefined) {
       if (!deepEqual(service.leaving, leaving)) markLeaving(deploy, service, leaving);
-    } else if (
-      service.leaving !== undefined &&
-      (goal.deployment !== undefined || undone?.removed.some(({ id }) => id === service.id))
-    ) {
+    } else if (service.leaving !== undefined) {
       changeSet.replace("service", service, withoutLeaving(service));
       changeSet.addEvent(standardEvent("service.updated", service, "it stays in the stack"));
       addStep(deploy, "update", "service", service.name, "it stays in the stack", "service.updated");
-    } else if (
-      service.isAutoRollback === true &&
-      (wasChanged || goal.deployment !== undefined) &&
-      !isFailedRollback(service)
-    ) {
+    } else if (service.isAutoRollback === true && !isFailedRollback(service)) {
       changed.push(addRollbackConfirmation(state, changeSet, service));
       addStep(deploy, "unchanged", "service", service.name, alreadyBackNote(service));
     }
   }
   const specs = changed.map((service) => currentVersion(state, service).spec);
-  for (const network of goal.networks)
+  for (const network of goal.deployment.networks)
     if (
       !state.network.values().some(({ name }) => name === network.name) &&
       specs.some(({ template }) => template.networks.some((one) => one.network === network.name))
@@ -322,8 +320,8 @@ function requireVersion(state: State, { id, name, version }: GoalService): Servi
   });
 }
 
-/** Whether it has data of its own. A service whose data, port or name a returning one needs cannot stay. */
-function needsConsentToRemove(deploy: DeployContext, service: Service, changed: readonly Service[]): boolean {
+/** Data that a returning service takes over does not count, and neither does that of a service that must make room. */
+function hasDataOfItsOwn(deploy: DeployContext, service: Service, changed: readonly Service[]): boolean {
   const { state } = deploy;
   const after = stateSoFar(deploy);
   if (service.leaving !== undefined || changed.some((one) => neededFrom(state, after, service, one) !== undefined))
@@ -340,7 +338,8 @@ function needsConsentToRemove(deploy: DeployContext, service: Service, changed: 
 export function rollbackCommandFor(state: State, service: Service): string {
   const { stack } = service;
   const group = withWaitingUpdates(state, service);
-  const undone = stack === undefined ? undefined : deploymentToUndo(currentHistoryOf(state, stack));
+  const history = stack === undefined ? [] : currentHistoryOf(state, stack);
+  const undone = deploymentToReturnTo(history) && deploymentToUndo(history);
   const changed = undone?.services.filter(({ isChanged }) => isChanged) ?? [];
   const isOfLastDeployment = changed.some(({ id }) => group.some((one) => one.id === id));
   if (isOfLastDeployment && (group.length > 1 || changed.length + (undone?.removed.length ?? 0) > 1))

@@ -31,8 +31,9 @@ import { traefikWarnings } from "./traefik-warnings.ts";
  * `state` is the state before the deployment. A volume with `originalName` holds the old data that an import or a
  * restore replaced. No stack lists such a volume, so it gets no warning.
  */
-export function unlistedVolumeWarnings(state: State, spec: StackSpec): readonly string[] {
-  const names = new Set(spec.volumes.map((volume) => volume.name));
+export function unlistedVolumeWarnings(state: State, spec: StackSpec, kept: readonly ServiceSpec[]): readonly string[] {
+  const keptMounts = kept.flatMap(({ template }) => template.container.mounts.filter((one) => one.kind === "volume"));
+  const names = new Set([...spec.volumes.map(({ name }) => name), ...keptMounts.map(({ volume }) => volume)]);
   const orphanedVolumes = nonTemplateVolumes(state).filter(
     (volume) =>
       volume.stack === spec.name && volume.originalName === undefined && !names.has(declaredVolumeName(volume)),

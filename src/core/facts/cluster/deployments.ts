@@ -41,14 +41,12 @@ export function deploymentToReturnTo(history: History): Deployment | undefined {
 }
 
 /**
- * Returns the deployments to which the next rollback leads: now, after a script's single step, or after another
- * deployment. Those with a backup stay too, because their data goes back only together with their versions.
+ * Returns the deployments to which the next rollback leads: now, or after another deployment.
+ * Those with a backup stay too, because their data goes back only together with their versions.
  */
 export function neededDeployments(history: History): readonly Deployment[] {
-  const undone = deploymentToUndo(history)?.number ?? 0;
   return [
     deploymentToReturnTo(history),
-    history.findLast(({ number }) => number < undone),
     history.findLast(({ outcome }) => outcome === "succeeded"),
     ...history.filter(({ backups }) => backups !== undefined),
   ].filter((one) => one !== undefined);

@@ -51,10 +51,6 @@ export function dataRollbackAdvice(state: State, stack: string | undefined): str
   return `davit stack rollback ${stack} --data returns the code and the data to ${formatUtcMinute(entry.atMs)}; later writes leave the application, and are kept as old data`;
 }
 
-export function notBackedUpWarning(stack: string, reason: string): string {
-  return `${stack} is not backed up before this update: ${reason}`;
-}
-
 export function newerDataWarning(advice: string): string {
   return `the data stays as the newer version has left it. ${advice}`;
 }

@@ -170,8 +170,7 @@ export function versionOutcomeChanges(rollout: Rollout, atMs: number, state: Sta
     previousRollout !== undefined &&
     previousRollout.toVersion !== toVersion &&
     (isRollingBack || !hasFinished(previousRollout.state));
-  // An update whose dependencies were never met has failed too: a rollback must not start its version.
-  const hasFailed = isSuperseded && (isPausedByFailure(previousRollout) || previousRollout.isBlocked === true);
+  const hasFailed = isSuperseded && hasShownFailure(previousRollout);
   const reason = isRollingBack
     ? message
     : `${hasFailed ? "its update failed; " : ""}version ${toVersion} took over from it`;
@@ -180,6 +179,12 @@ export function versionOutcomeChanges(rollout: Rollout, atMs: number, state: Sta
     ? putOutcome(previousRollout.toVersion, { state: "superseded", message: reason, atMs, supersededBy })
     : [];
   return [...supersededChanges, ...putOutcome(toVersion, { state: rollout.state, message, atMs })];
+}
+
+/** An update whose dependencies were never met has failed too, and so has a first deployment whose tasks crash. */
+function hasShownFailure(rollout: Rollout): boolean {
+  const isFailingFirst = rollout.fromVersion === undefined && rollout.failedTaskIds.length > 0;
+  return isPausedByFailure(rollout) || rollout.isBlocked === true || isFailingFirst;
 }
 
 export function supersedeCauseOf({ outcome }: ServiceVersion): SupersedeCause | undefined {

@@ -1,6 +1,5 @@
-// Decides which versions the rollback of a stack asks for: those of the last deployment that succeeded. If that also
-// undoes earlier changes to services that the last deployment left alone, it needs the user's consent. Without it, only
-// the last deployment is undone. Pure.
+// Decides which versions the rollback of a stack asks for: those of the last deployment that succeeded. That may also
+// undo earlier changes to services that the last deployment left alone. Pure.
 
 import type { ServiceId } from "../../base/ids.ts";
 import type { DeployedService, Deployment, Leaving, VersionRef } from "../../model/deployment.ts";
@@ -26,39 +25,21 @@ export type GoalService = Pick<DeployedService, "id" | "name" | "version" | "las
 };
 
 export type RollbackGoal = {
-  /** The deployment whose state the goal is, if there is one. */
-  readonly deployment: Deployment | undefined;
+  readonly deployment: Deployment;
   readonly services: readonly GoalService[];
-  readonly networks: Deployment["networks"];
-  /** The earlier changes that stay, for lack of consent. */
-  readonly keptChanges: readonly string[];
+  /** What the rollback does to the services that the last deployment left alone, in words. */
+  readonly earlierChanges: readonly string[];
 };
 
-/** Returns undefined if the stack has had only one deployment. */
-export function rollbackGoalOf(state: State, history: History, hasConsent: boolean): RollbackGoal | undefined {
-  const undone = withEarlierAttempts(state, history);
-  const previous = history.findLast(({ number }) => number < (undone[0]?.number ?? 0));
-  if (previous === undefined) return undefined;
-  const services = servicesOfStack(state, previous.stack);
-  const target = deploymentToReturnTo(history);
-  const whole = target === undefined ? [] : goalServicesOf(state, target);
-  const touchedIds = touchedServices(state, undone);
+/** Returns undefined if no deployment before the last one has succeeded. */
+export function rollbackGoalOf(state: State, history: History): RollbackGoal | undefined {
+  const deployment = deploymentToReturnTo(history);
+  if (deployment === undefined) return undefined;
+  const services = goalServicesOf(state, deployment);
+  const touchedIds = touchedServices(state, withEarlierAttempts(state, history));
   const isUntouched = ({ id }: { readonly id: ServiceId }): boolean => !touchedIds.has(id);
-  const goesFurther = describeDifferences(services.filter(isUntouched), whole.filter(isUntouched)).length > 0;
-  if (target !== undefined && (hasConsent || !goesFurther))
-    return { deployment: target, services: whole, networks: target.networks, keptChanges: [] };
-  const goal = [
-    ...goalServicesOf(state, previous).filter(({ id }) => touchedIds.has(id)),
-    ...services
-      .filter(({ id }) => !touchedIds.has(id))
-      .map(({ id, name, version, leaving }) => ({ id, name, version, ...(leaving && { leaving }) })),
-  ];
-  return {
-    deployment: undefined,
-    services: goal,
-    networks: previous.networks,
-    keptChanges: target ? describeDifferences(goal, whole) : [],
-  };
+  const untouched = servicesOfStack(state, deployment.stack).filter(isUntouched);
+  return { deployment, services, earlierChanges: describeDifferences(untouched, services.filter(isUntouched)) };
 }
 
 /** Returns the deployment to undo, preceded by the unsuccessful ones that it only repeats. */

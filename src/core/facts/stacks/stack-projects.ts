@@ -67,9 +67,11 @@ function isCopy(deployed: StackOutline, local: StackOutline): boolean {
 }
 
 function runsSamePrograms(deployed: StackOutline, local: StackOutline): boolean {
-  const namesOf = ({ images }: StackOutline): readonly string[] =>
-    images.map((image) => image.replaceAll(/^.*\/|[:@].*/g, ""));
-  return areEqualSets(deployed.services, local.services) && areEqualSets(namesOf(deployed), namesOf(local));
+  return areEqualSets(deployed.services, local.services) && areEqualSets(programsOf(deployed), programsOf(local));
+}
+
+function programsOf({ images }: StackOutline): readonly string[] {
+  return images.map((image) => image.replaceAll(/^.*\/|[:@].*/g, ""));
 }
 
 /** All functions have one image, so nothing but the host name tells two sites in folders named `dist` apart. */
@@ -141,7 +143,10 @@ function replacesAll<Item>(before: readonly Item[], after: readonly Item[]): boo
   return before.length > 0 && after.length > 0 && !overlaps(before, after);
 }
 
-/** A file that keeps a route has only renamed its services. */
-function isRewritten(deployed: DeployedStack, { services, routes }: StackOutline): boolean {
-  return replacesAll(deployed.services, services) && !routes.some((route) => deployed.routes.includes(route));
+/** A file that keeps a route, or its ports or its programs, has only renamed its services. */
+function isRewritten(deployed: DeployedStack, local: StackOutline): boolean {
+  const keepsPorts = deployed.ports.length > 0 && areEqualSets(deployed.ports, local.ports);
+  const isRenamed =
+    overlaps(deployed.routes, local.routes) || keepsPorts || areEqualSets(programsOf(deployed), programsOf(local));
+  return replacesAll(deployed.services, local.services) && !isRenamed;
 }

@@ -98,7 +98,7 @@ function rollBackStackAction(name: string): DialogAction {
     effectText:
       "The stack returns to its last good deployment. The data stays as it is. Correct your Compose file too, or its next deployment applies the change again.",
     fields: <RollbackPlan name={name} />,
-    run: () => callApi("POST /v1/stacks/{name}/rollback", { name, all: true }),
+    run: () => callApi("POST /v1/stacks/{name}/rollback", { name }),
   };
 }
 
@@ -106,7 +106,7 @@ function rollBackStackAction(name: string): DialogAction {
 function RollbackPlan({ name }: { readonly name: string }): VNode {
   const cluster = useStore(clusterStore);
   const refreshKey = cluster && servicesKey(cluster);
-  const { value, failure } = useQuery("POST /v1/stacks/{name}/rollback", { name, all: true, dryRun: true }, refreshKey);
+  const { value, failure } = useQuery("POST /v1/stacks/{name}/rollback", { name, dryRun: true }, refreshKey);
   if (value === undefined) return <LoadingOrFailure failure={failure} description="the plan" />;
   return (
     <>

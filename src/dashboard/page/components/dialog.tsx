@@ -6,6 +6,7 @@ import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Failure } from "../../protocol.ts";
 import { Store, useStore } from "../data/store.ts";
 import { FailureNotice, titleOf } from "./components.tsx";
+import { ConsentDialog } from "./dangers.tsx";
 
 const TOAST_MS = 5_000;
 
@@ -52,6 +53,7 @@ export function Dialogs(): VNode {
   return (
     <>
       {action && <Dialog key={action} action={action} />}
+      <ConsentDialog />
       <div role="status">{toast && <p class="toast">{toast}</p>}</div>
     </>
   );

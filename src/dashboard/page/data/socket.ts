@@ -2,7 +2,9 @@
 // src/dashboard/protocol.ts).
 
 import type { ResponseOf, RouteInput } from "#contract/api.ts";
+import type { Danger } from "#core/base/errors.ts";
 import type { RequestRoute, Call, CallControl, Failure, StreamRoute, ServerMessage } from "../../protocol.ts";
+import { Store } from "./store.ts";
 
 const SESSION_KEY_NAME = "davit-key";
 /**
@@ -22,6 +24,8 @@ const LOGGED_OUT: Failure = {
   message: "this browser is not logged in",
   hint: "open the newest link that davit dashboard has printed. Each link works once",
 };
+
+const DECLINED: Failure = { code: "conflict", message: "nothing was changed" };
 
 const pendingCalls = new Map<number, (message: ServerMessage) => void>();
 let lastId = 0;
@@ -112,8 +116,30 @@ export function startCall<Item>(request: Call, receive?: BatchHandler<Item>): Pe
   return { result, send, cancel };
 }
 
+/** The dangers for which the coordinator has refused a change, while the user decides. */
+export const consentStore = new Store<
+  { readonly dangers: readonly Danger[]; readonly answer: (agrees: boolean) => void } | undefined
+>(undefined);
+
+/** If the coordinator refuses the call for dangers beyond those in `agreed`, asks the user and sends it again. */
+export async function callWithConsent(
+  call: Extract<Call, { readonly kind: "ask" | "deploy" }>,
+  agreed: readonly Danger[] = [],
+): Promise<unknown> {
+  try {
+    return await startCall({ ...call, consent: agreed.flatMap(({ id }) => id ?? []) }).result;
+  } catch (error) {
+    const { dangers = [] } = error as Failure;
+    if (dangers.length === 0) throw error;
+    consentStore.value?.answer(false);
+    const agrees = await new Promise<boolean>((answer) => consentStore.set({ dangers, answer }));
+    if (agrees) return await callWithConsent(call, [...agreed, ...dangers]);
+    throw DECLINED;
+  }
+}
+
 export function callApi<R extends RequestRoute>(route: R, input: RouteInput<R>): Promise<ResponseOf<R>> {
-  return startCall({ kind: "ask", route, input }).result as Promise<ResponseOf<R>>;
+  return callWithConsent({ kind: "ask", route, input }) as Promise<ResponseOf<R>>;
 }
 
 export type StreamEvent = { readonly event: string; readonly data: unknown };

@@ -9,11 +9,12 @@ import type { DeployView } from "#contract/services/stacks.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
 import { MAX_UPLOAD_BYTES, type ComposeUpload } from "../../protocol.ts";
 import { Badge, pluralize, FailureNotice, Heading } from "../components/components.tsx";
+import { DangerList } from "../components/dangers.tsx";
 import { toastStore, useSubmission } from "../components/dialog.tsx";
 import { Table } from "../components/table.tsx";
 import { base64Of } from "../data/files.ts";
 import { mayDeploy } from "../data/live.ts";
-import { startCall } from "../data/socket.ts";
+import { callWithConsent } from "../data/socket.ts";
 import { Store, useStore } from "../data/store.ts";
 
 const STEP_TONES = { create: "good", update: "busy", remove: "bad", unchanged: "quiet" } as const;
@@ -48,9 +49,9 @@ function DeployForm(): VNode {
     setPlannedDeploy(undefined);
     setPlannedDeploy({ draft, plan: await sendUpload(draft) });
   };
-  const confirm = async ({ index, stack }: DeployView): Promise<void> => {
+  const confirm = async ({ index, stack, dangers }: DeployView): Promise<void> => {
     setPlannedDeploy(undefined);
-    await sendUpload({ ...draft, confirmed: { index } });
+    await sendUpload({ ...draft, confirmed: { index } }, dangers);
     toastStore.set(`Deploy: accepted for ${stack}`);
     location.hash = "#/";
   };
@@ -147,7 +148,7 @@ function DraftFields({
 }
 
 function DeployPlan({
-  plan: { stack, steps, warnings },
+  plan: { stack, steps, warnings, dangers },
   onConfirm,
 }: {
   readonly plan: DeployView;
@@ -181,10 +182,12 @@ function DeployPlan({
       {removedSubjects.length > 0 && (
         <p class="notice bad">The file replaces the whole stack. This removes {removedSubjects.join(", ")}.</p>
       )}
+      <DangerList dangers={dangers} />
       {changes.length > 0 && (
         <div>
-          <button class="main" onClick={onConfirm}>
+          <button class={dangers === undefined ? "main" : "main bad"} onClick={onConfirm}>
             Deploy {stack}
+            {dangers && " anyway"}
           </button>
         </div>
       )}
@@ -192,11 +195,14 @@ function DeployPlan({
   );
 }
 
-async function sendUpload(upload: ComposeUpload): Promise<DeployView> {
+async function sendUpload(upload: ComposeUpload, agreed?: DeployView["dangers"]): Promise<DeployView> {
   const { compose, variables, files } = upload;
   // `data` is base64, so each character holds 0.75 bytes.
   checkSize(files.reduce((sum, { data }) => sum + data.length * 0.75, new Blob([compose, variables]).size));
-  return (await startCall({ kind: "deploy", upload: { ...upload, name: upload.name.trim() } }).result) as DeployView;
+  return (await callWithConsent(
+    { kind: "deploy", upload: { ...upload, name: upload.name.trim() } },
+    agreed,
+  )) as DeployView;
 }
 
 function checkSize(size: number): void {

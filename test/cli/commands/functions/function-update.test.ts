@@ -14,7 +14,7 @@ import { Harness } from "../../harness.ts";
 const HELLO = 'export default { fetch: () => new Response("hello"), scheduled() {} };\n';
 
 async function cluster(files: Files) {
-  const { client, socketPath } = await serve();
+  const { client, socketPath, backend } = await serve();
   const cwd = writeProject(files);
   const run = async (line: string, options: { cwd?: string; answers?: readonly string[] } = {}): Promise<string> => {
     const cli = new Harness({ client, cwd, stdin: "value", ...options });
@@ -33,7 +33,11 @@ async function cluster(files: Files) {
     const command = /run: (davit .*)/.exec(said)?.[1] ?? expect.fail(said);
     return `${await cli.run(...argumentsOf(command, { NEW: "NEW", URL: "URL", UTC: "UTC" }), "--detach")}: ${cli.screen}`;
   };
-  return { run, deploy, followHint, spec, contentsAt, write, images: join(dirname(socketPath), "images") };
+  const succeed = (): void => {
+    const { deployment } = backend.model.state;
+    for (const one of deployment.values()) deployment.set(one.id, { ...one, outcome: "succeeded" });
+  };
+  return { succeed, run, deploy, followHint, spec, contentsAt, write, images: join(dirname(socketPath), "images") };
 }
 
 const SETTINGS = [
@@ -88,8 +92,9 @@ test.each([
   ["--schedule @daily", "", "rollback a"],
   ["--replicas 3", "", "service rollback fn-a_a"],
 ])("a rollback restores a dropped variable, and names the dropped `%s`", async (flags, data, rollback) => {
-  const { run, deploy, spec } = await cluster({ "a.ts": HELLO });
+  const { run, deploy, spec, succeed } = await cluster({ "a.ts": HELLO });
   await deploy(`a.ts --host a.test -e A=1 ${flags}${data}`);
+  succeed();
   await deploy(`a.ts --host a.test${data}`);
   expect(await deploy(`a.ts --host a.test${data}`)).toContain("nothing to change");
   expect(await run(`${rollback} --detach`)).toContain(`which the update dropped. Deploy it with ${flags} `);

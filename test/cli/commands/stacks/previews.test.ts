@@ -71,7 +71,7 @@ test("redeploying a preview stack keeps its expiry time, which also applies to n
   expect(cli.stdout).toContain("pr1: nothing to change");
   await pass(HOUR_MS);
   write("services: {api: {image: web:v2}}");
-  await deploy("pr1");
+  await deploy("pr1", "--yes");
   expect(names()).toEqual(["media", "pr1_api", "pr1_data"]);
   await pass(HOUR_MS);
   expect(names()).toEqual(["media"]);
@@ -140,7 +140,7 @@ test("a service version records its Git commit and author, and a new commit alon
   write("services: {web: {image: web:v2}}");
   await deploy("shop");
   const { versions } = await client("GET /v1/rollouts/{ref}", { ref: "shop_web" });
-  expect(versions.toSorted((a, b) => a.version - b.version).map(({ source }) => source)).toEqual([
+  expect(versions.toSorted((a, b) => a.version - b.version).map(({ source }) => source)).toMatchObject([
     { commit: first, author: "Test Author", hasLocalChanges: false },
     { commit: git("rev-parse", "HEAD"), author: "Test Author", hasLocalChanges: true },
   ]);

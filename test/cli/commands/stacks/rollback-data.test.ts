@@ -66,36 +66,40 @@ async function setUpUpdated(servicesOf?: Services) {
 
 describe("the backup before an update", () => {
   test.each([
-    ["a script", "error", "deploy", {}],
-    ["a script", "delay", "deploy", {}],
-    ["a terminal with --yes", "error", "deploy --yes", { answers: [] }],
-  ] as const)("%s goes on with a warning after its %s", async (_, field, line, options) => {
-    const { davit, repository, image } = await setUp();
-    repository[field] = "the cause";
-    const { code, said, asked } = await davit(line, options);
-    expect([code, asked, await image()]).toEqual([0, [], "web:v2"]);
-    expect(said.match(/warning: shop is not backed up before this update: the cause/g)).toHaveLength(1);
-  });
-
-  test.each([
-    ["y", 0, "web:v2"],
-    ["n", EXIT.conflict, "web:v1"],
-  ])("a terminal asks after a failed backup, and follows the answer %s", async (answer, code, expected) => {
+    ["a script", "deploy", {}, EXIT.conflict, "web:v1"],
+    ["a script", "service update shop_web --image web:v2", {}, EXIT.conflict, "web:v1"],
+    ["a script", "deploy --yes", {}, 0, "web:v2"],
+    ["the answer no", "deploy", { answers: ["n"] }, EXIT.conflict, "web:v1"],
+    ["the answer yes", "deploy", { answers: ["y"] }, 0, "web:v2"],
+  ] as const)("a failed backup needs consent: %s, with davit %s", async (_, line, options, expected, version) => {
     const { davit, repository, image } = await setUp();
     repository.error = "the cause";
-    const asked = [expect.stringContaining("Go on without this backup?")];
-    expect(await davit("deploy", { answers: [answer] })).toMatchObject({ code, asked });
-    expect(await image()).toBe(expected);
+    const { code, said } = await davit(line, options);
+    expect([code, await image(), repository.updates.length]).toEqual([expected, version, 1]);
+    expect(said.match(/without a backup, because that has failed: the cause/g)).toHaveLength(1);
   });
 
-  test("a terminal that answers no to a slow backup waits for its end, and is not asked again", async () => {
-    const cli = new Harness({ answers: ["n"] });
-    const slow = { stage: "running", doneBytes: 1, totalBytes: 2, trouble: "it is slow", warnings: [] } as const;
+  test("a script waits for a slow backup, and says what that waits for", async () => {
+    const cli = new Harness();
+    const slow = { stage: "running", doneBytes: 0, totalBytes: 0, waitsFor: "n1 is away", warnings: [] } as const;
     const views: UpdateBackupView[] = [slow, slow, slow, { stage: "done", doneBytes: 2, totalBytes: 2, warnings: [] }];
     const { backup } = backupOption(cli.context(), {});
-    const skips =
-      typeof backup === "function" && (await backup("shop", async () => views.shift() ?? expect.fail("it has ended")));
-    expect([skips, views, cli.asked.length]).toEqual([false, [], 1]);
+    const read = async () => ((cli.nowMs += 100_000), views.shift() ?? expect.fail("it has ended"));
+    if (typeof backup === "function") await backup("shop", read);
+    expect([views, cli.screen]).toEqual([[], expect.stringContaining("waiting: n1 is away")]);
+  });
+
+  test.each([":ro", ""])("an edited file that is mounted with '%s' is new code", async (mode) => {
+    const { davit, repository, write } = await setUp((version) =>
+      shopServices("v1", version === "v1" ? {} : { volumes: [`./app.py:/app.py${mode}`] }),
+    );
+    const deploy = async (text: string) => {
+      write("app.py", text);
+      expect(await davit("deploy -d")).toMatchObject({ code: 0 });
+      return repository.updates.length;
+    };
+    const first = await deploy("one");
+    expect([await deploy("one"), await deploy("two")]).toEqual([first, first + 1]);
   });
 
   test.each(["deploy --no-backup", "service update shop_web --image web:v2 --no-backup"])(
@@ -132,8 +136,8 @@ describe("davit rollback --data", () => {
 
   test.each([
     ["a dry run", `${UNDO} --dry-run`, {}, 0, "shop returns to deployment 1"],
-    ["the answer no", "rollback --data", { answers: ["n"] }, EXIT.failed, "nothing was changed"],
-    ["a script without --yes", "rollback --data", {}, EXIT.usage, "--yes"],
+    ["the answer no", "rollback --data", { answers: ["n"] }, EXIT.conflict, "nothing was changed"],
+    ["a script without --yes", "rollback --data", {}, EXIT.conflict, "--yes"],
     ["the name of one service", `${UNDO} web`, {}, EXIT.usage, "only to a whole stack"],
     ["--snapshot without --data", "rollback --snapshot abcd", {}, EXIT.usage, "only together with --data"],
     ["an unknown snapshot", `${UNDO} --snapshot ffffffff`, {}, EXIT.conflict, "ffffffff is not part of a backup"],
@@ -144,11 +148,11 @@ describe("davit rollback --data", () => {
     expect([await image(), stage()]).toEqual(["web:v2", undefined]);
   });
 
-  test("if some data stays, a script is refused, and a terminal is asked in spite of --yes", async () => {
+  test("if some data stays, only an answer in a terminal agrees", async () => {
     const { davit, stage } = await setUpUpdated((version) => shopServices(version, FOLDER));
-    const said = expect.stringMatching(/keeps its newer writes:\n {2}\/srv\/files .*--include \/srv\/files/);
+    const said = expect.stringMatching(/keep its newer writes: \/srv\/files .*--include \/srv\/files/);
     expect([await davit(UNDO), stage()]).toEqual([{ code: EXIT.conflict, said, asked: [] }, undefined]);
-    expect([await davit(UNDO, { answers: ["y"] }), stage()]).toMatchObject([
+    expect([await davit("rollback --data", { answers: ["y"] }), stage()]).toMatchObject([
       { code: 0, said, asked: { length: 1 } },
       "done",
     ]);

@@ -19,6 +19,7 @@ const FUNCTION = [
 /** Deploys two versions of each project from the folder `shop`. */
 async function setUp(...projects: string[][]) {
   const { backend, client } = await serve();
+  backend.model.node("n1");
   const { nodeStatus } = backend.model.state;
   const cwd = join(mkdtempSync(join(tmpdir(), "davit-rollback-")), "shop");
   mkdirSync(join(cwd, "dist"), { recursive: true });

@@ -6,7 +6,8 @@ import { localProject } from "../../local-project.ts";
 
 const BACKUP = { repository: "sftp:ann@nas.test:/b", ssh_key: "backup_key" };
 const RESTORE = "davit volume restore shop_db --from sftp:ann@nas.test:/b";
-const TWO = [0, 1].map((atMs) => ({ id: `a${atMs}`, atMs }));
+/** They are older than the cluster. */
+const TWO = [-2, -1].map((atMs) => ({ id: `a${atMs}`, atMs }));
 
 async function shop(list: () => typeof TWO, settings: object = { backup: BACKUP }) {
   const volumes = { db: { "x-davit": settings }, files: { "x-davit": settings } };
@@ -34,19 +35,24 @@ test("a terminal asks before anything is created, and names the restore", async 
 });
 
 test.each([
-  ["deploy -d", {}, true],
+  ["deploy -d --yes", {}, true],
   ["deploy -d --yes", { answers: [] }, true],
   ["deploy --dry-run", { answers: [] }, false],
-])("`%s` with %j only warns", async (line, options, deploys) => {
+])("`%s` with %j names the backups, and asks nothing", async (line, options, deploys) => {
   const { davit, isDeployed } = await shop(() => TWO);
   const { code, said, asked } = await davit(line, options);
   expect([code, asked, isDeployed()]).toEqual([0, [], deploys]);
-  expect(said).toContain(`run davit secret create backup_key, then ${RESTORE}`);
+  expect(said).toContain(deploys ? "has 2 backups of it" : `run davit secret create backup_key, then ${RESTORE}`);
+});
+
+test("backups that this cluster has made are only named, because the owner has deleted their volume", async () => {
+  const { davit } = await shop(() => [{ id: "a", atMs: 1_000 }]);
+  expect(await davit("deploy -d")).toMatchObject({ code: 0, said: expect.stringContaining("has a backup of it") });
 });
 
 test("an existing volume, a preview and the volumes of replicas are not looked for", async () => {
   const { davit, listed } = await shop(() => TWO);
-  await davit("deploy -d");
+  await davit("deploy -d --yes");
   expect(listed.splice(0)).toEqual(["shop_db", "shop_files"]);
   const perReplica = await shop(() => TWO, { backup: BACKUP, per_replica: true });
   for (const run of [davit("deploy -d"), davit("deploy -d -p other --expires 1h"), perReplica.davit("deploy -d")])
@@ -75,11 +81,11 @@ test("the backups of an earlier cluster need its recovery key, which replaces no
   );
 });
 
-test("a server that does not answer is tried once, and a terminal asks", async () => {
+test("a server that does not answer is tried once, and stops no deployment", async () => {
   const { davit, listed } = await shop(failing("connection timed out"));
   const { said, asked } = await davit("deploy -d", { answers: ["n"] });
   expect(said).toMatch(/shop_files is new, and davit cannot tell whether .*: connection timed out/);
-  expect([asked.length, listed]).toEqual([1, ["shop_db"]]);
+  expect([asked.length, listed]).toEqual([0, ["shop_db"]]);
 });
 
 test.each([

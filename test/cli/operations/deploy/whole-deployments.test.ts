@@ -52,7 +52,7 @@ async function shop(first: Services) {
   const rollBack = (flags = "", options?: HarnessOptions) => project.davit(`rollback -d ${flags}`.trim(), options);
   const history = () => project.client("GET /v1/stacks/{name}/deployments", { name: "shop" });
   const taskOf = (name: string) => model.live(serviceOf(name).id).at(-1) ?? expect.fail(`${name} has no task`);
-  model.broken.add("bad").add("bad:2");
+  model.broken.add("bad").add("bad:2").add("db:bad");
   await deploy(first);
   return { ...project, model, state, send, deploy, serviceOf, taskOf, running, routed, rollBack, history };
 }
@@ -211,7 +211,7 @@ describe("a renamed service", () => {
     [{ changedPath: "/data/db" }, []],
   ])("with the data check %j, the old one's tasks are %j", async (dataCheck, images) => {
     const { deploy, model, state, taskOf, running, rollBack } = await shop({ db: { image: "db:1", ...DATA } });
-    await deploy({ postgres: { image: "bad", ...DATA } });
+    await deploy({ postgres: { image: "db:bad", ...DATA } });
     expect(taskAssignment(state, taskOf("postgres")).watchesData).toBe(true);
     model.status(taskOf("postgres").id, { dataCheck });
     model.run(30_000);
@@ -297,17 +297,32 @@ describe("davit rollback", () => {
   });
 
   test.each([
-    ["a script", "", {}, "worker:2"],
-    ["a script with --yes", "--yes", {}, "worker:1"],
-    ["a terminal that agrees", "", { isTerminal: true, answers: ["y"] }, "worker:1"],
-    ["a terminal that declines", "", { isTerminal: true, answers: ["n"] }, "worker:2"],
-  ])("undoes an earlier change to another service only with consent: %s", async (_, flags, options, worker) => {
+    ["a script", "", {}, 4],
+    ["a script with --yes", "--yes", {}, 0],
+    ["a terminal that agrees", "", { isTerminal: true, answers: ["y"] }, 0],
+    ["a terminal that declines", "", { isTerminal: true, answers: ["n"] }, 4],
+  ])("undoes an earlier change to another service only with consent: %s", async (_, flags, options, expected) => {
     const { deploy, rollBack, running } = await shop(release("web:1", "worker:1"));
     await deploy(release("bad", "worker:2"));
     await deploy(release("bad:2", "worker:2"));
     const { code, said } = await rollBack(flags, options);
-    expect([code, running()]).toEqual([0, ["web:1", worker]]);
-    expect(said.includes("would also return shop_worker from version 2 to 1")).toBe(worker === "worker:2");
+    expect([code, running()]).toEqual([expected, ["web:1", expected === 0 ? "worker:1" : "worker:2"]]);
+    expect(said.replaceAll(/\s+/g, " ")).toContain("must also return shop_worker from version 2 to 1");
+  });
+
+  test("of the API goes further with all=true", async () => {
+    const { deploy, client } = await shop({ web: { image: "web:1" } });
+    await deploy({ web: { image: "web:2" }, db: { image: "db:1", ...DATA } });
+    const rollBack = (all: boolean) => client("POST /v1/stacks/{name}/rollback", { name: "shop", all });
+    await expect(rollBack(false)).rejects.toMatchObject({ kind: "rollback_goes_further" });
+    expect(await rollBack(true)).toMatchObject({ returnsTo: { number: 1 } });
+  });
+
+  test.each(["rollback -d --yes", "rollback web -d"])("is refused if nothing has worked before: %s", async (line) => {
+    const { deploy, davit, running } = await shop({ web: { image: "bad" } });
+    await deploy({ web: { image: "web:2" } });
+    expect(await davit(line)).toMatchObject({ code: 4, said: expect.stringContaining("deploy a corrected file") });
+    expect(running()).toEqual(["web:2"]);
   });
 
   test("brings back a removed service with its address, replicas, secret and data, and leaves the others", async () => {
@@ -368,8 +383,8 @@ describe("davit rollback", () => {
   test("removes an added service with data only with consent", async () => {
     const { deploy, rollBack, running } = await shop({ web: { image: "web:1" } });
     await deploy({ web: { image: "web:2" }, db: { image: "db:1", ...DATA }, worker: { image: "worker:1" } });
-    expect((await rollBack()).said).toContain("would also remove shop_db");
-    expect(running()).toEqual(["db:1", "web:1"]);
+    expect((await rollBack()).said).toContain("must also remove shop_db");
+    expect(running()).toEqual(["db:1", "web:2", "worker:1"]);
     await rollBack("--yes");
     expect(running()).toEqual(["web:1"]);
   });
@@ -396,7 +411,7 @@ describe("davit rollback", () => {
     expect((await davit("deploy")).said).not.toContain("rolled back");
   });
 
-  test("names all that a script's single step leaves undone, and one command makes one deployment", async () => {
+  test("names all that it must undo besides the last deployment, and one command makes one deployment", async () => {
     const { deploy, davit, write, rollBack, routed, history } = await shop({
       web: { image: "web:1", ...ROUTE },
       api: { image: "api:1" },
@@ -405,7 +420,7 @@ describe("davit rollback", () => {
     write("compose.yaml", JSON.stringify({ name: "shop", services: { api: { image: "api:2" } } }));
     await davit("deploy -d api");
     expect([await history(), routed()]).toMatchObject([[{ number: 3 }, {}, {}], ["shop_app"]]);
-    expect((await rollBack()).said).toContain("would also bring back shop_web, remove shop_app");
+    expect((await rollBack()).said).toContain("must also remove shop_app");
     await rollBack("--yes");
     expect(routed()).toEqual(["shop_web"]);
   });

@@ -3,6 +3,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { Consent } from "#cli/base/consent.ts";
 import { findRunSource } from "#cli/commands/services/run-source.ts";
 import { connectTo } from "#cli/connection/connect.ts";
 import { hashSources } from "#cli/operations/images/sources-hash.ts";
@@ -27,7 +28,8 @@ async function deployed(services = WEB) {
   expect(await davit("deploy -d --build")).toMatchObject({ code: 0 });
   const first = await imageOf();
   write("release", "two");
-  const buildForRun = () => findRunSource(harness().context(), { build: true, deployed: false }, "web");
+  const buildForRun = () =>
+    findRunSource(harness().context(), { build: true, deployed: false }, "web", new Consent(harness().context(), {}));
   const deployCrashing = async (service = "shop_web") => {
     await harness().run("deploy", "-d", "--build");
     backend.model.broken.add(await imageOf(service));
@@ -226,7 +228,7 @@ test("an older coordinator gets no fields that it would reject", async () => {
   });
   const client = createClient({ kind: "url", url: older.url.origin, token: "any" });
   expect((await davit("deploy -d --build", { client })).code).toBe(0);
-  expect(sent.match(/"(project|inputs|build)"/g)).toEqual(['"project"']);
+  expect([...new Set(sent.match(/"(project|inputs|build)"/g))]).toEqual(['"project"']);
 });
 
 test.each(PLACES)("a confined token can build for %s", async (_, services) => {

@@ -36,12 +36,23 @@ test("the command in the hint keeps the file out, also if .dockerignore lacks it
 });
 
 test.each(["deploy -d --build", "run --build web true"])(
-  "`davit %s` asks before an env file goes to a registry, and a script goes on",
+  "`davit %s` builds nothing without consent if an env file would go to a registry",
   async (line) => {
     const { davit, cwd } = await localProject("web: {build: ., image: team/web}", FILES);
     await davit("deploy -d");
-    const { code, asked } = await davit(line, { answers: ["n"] });
-    expect([code, asked.length, existsSync(join(cwd, ".docker/calls"))]).toEqual([1, 1, false]);
-    expect(await davit("deploy -d --build")).toMatchObject({ code: 0, said: expect.stringContaining("copies .env") });
+    for (const options of [{}, { answers: ["n"] }])
+      expect(await davit(line, options)).toMatchObject({ code: 4, said: expect.stringContaining("copies .env") });
+    expect(existsSync(join(cwd, ".docker/calls"))).toBe(false);
   },
 );
+
+test("an image with an env file needs consent again only if its sources have changed", async () => {
+  const { davit, write } = await localProject("web: {build: ., image: team/web}", {
+    ...FILES,
+    ".dockerignore": ".docker",
+  });
+  expect((await davit("deploy -d --build --yes")).code).toBe(0);
+  expect((await davit("deploy -d --build")).code).toBe(0);
+  write("release", "two");
+  expect((await davit("deploy -d --build")).code).toBe(4);
+});

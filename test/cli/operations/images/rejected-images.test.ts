@@ -1,6 +1,7 @@
 // Tests that an image that was rolled back stays out after its service was removed.
 
 import { expect, test } from "vitest";
+import { Consent } from "#cli/base/consent.ts";
 import { findRunSource } from "#cli/commands/services/run-source.ts";
 import { createClient } from "#client/client.ts";
 import { spareImages } from "#core/commands/images/image-space.ts";
@@ -28,7 +29,12 @@ test.each(["down -d", "service rm -d shop_web"])(
       expect(await davit(before)).toMatchObject({ code: 0 });
       expect((await davit("deploy -d")).said).toContain("was rolled back");
       expect(await imageOf()).toBe(good);
-      await findRunSource(harness().context(), { build: true, deployed: false }, "web");
+      await findRunSource(
+        harness().context(),
+        { build: true, deployed: false },
+        "web",
+        new Consent(harness().context(), {}),
+      );
     }
     for (const each of ["deploy -d --build", line, "deploy -d"]) await davit(each);
     expect(await imageOf()).toBe(bad);

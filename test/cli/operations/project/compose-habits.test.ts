@@ -74,15 +74,14 @@ describe("habits from Docker Compose", () => {
     ]);
   });
 
-  test("a service named in `davit deploy` is deployed even if its profile is inactive, and a later plain deploy says why it removes the service", async () => {
+  test("a service named in `davit deploy` is deployed even if its profile is inactive, and a later plain deploy leaves it alone", async () => {
     const { davit, running } = await project(
       "services: { web: { image: web:v1 }, db: { image: db:v1, profiles: [tools] } }",
     );
     await davit("deploy db");
     expect(await running()).toEqual({ shop_db: 1, shop_web: 1 });
-    expect((await davit("deploy")).stderr).toContain(
-      "removes shop_db, because its profile is not active; --profile tools",
-    );
+    expect((await davit("deploy")).stderr).toContain("shop_db: left as deployed");
+    expect(await running()).toEqual({ shop_db: 1, shop_web: 1 });
   });
 
   test("a different project with the same stack name asks before replacing the stack, and its `davit down -v` keeps the earlier project's volumes", async () => {
@@ -92,11 +91,14 @@ describe("habits from Docker Compose", () => {
       "services: { b: { image: b:v1, volumes: [own:/data] } }\nvolumes: { own: {} }",
     );
     expect(await davit("deploy", { answers: ["n"] })).toMatchObject({
-      code: 1,
-      asked: [expect.stringContaining("shop_db")],
+      code: 4,
+      stderr: expect.stringContaining("shop_db"),
     });
     expect(await running()).toMatchObject({ shop_db: 1 });
-    expect(await davit("deploy")).toMatchObject({ code: 0, stderr: expect.stringContaining("no service in common") });
+    expect(await davit("deploy --yes")).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining("no service in common"),
+    });
     expect((await davit("down -v --dry-run")).stdout).toContain("- volume shop_own");
     expect(await running()).toEqual({ shop_b: 1 });
     expect((await davit("down -v --detach")).stderr).toContain("these volumes stay: shop_data");
@@ -198,11 +200,8 @@ describe("habits from Docker Compose", () => {
     });
     await davit("deploy", { env: { WEB: "v3", DB: "v2" } });
     expect((await davit("rollout history web")).stdout).toContain("its update failed");
-    expect(await davit("stack rollback")).toMatchObject({
-      code: 0,
-      stderr: expect.stringContaining("version 2 of shop_web is skipped"),
-    });
-    expect(await versions()).toMatchObject({ shop_web: 1 });
+    expect((await davit("stack rollback --yes")).code).toBe(0);
+    expect(await versions()).toEqual({ shop_web: 1, shop_db: 1 });
   });
 
   test("after two failed deployments, `service rollback` returns to the version that worked", async () => {

@@ -1,10 +1,9 @@
 // Tests that a stack does not silently get the values of other env files, and that -p selects it in all daily commands.
 
-import { rmSync } from "node:fs";
+import { rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { findRunSource } from "#cli/commands/services/run-source.ts";
-import { localProject } from "../../local-project.ts";
+import { localFolder, localProject } from "../../local-project.ts";
 
 const FILES = { ".env": "DB=production", ".env.staging": "DB=staging\nCOMPOSE_PROJECT_NAME=staging" };
 const OTHER_FILES = "staging was deployed with .env.staging, but this command reads .env\n";
@@ -21,36 +20,65 @@ test.each(["deploy -d -p staging", "run -p staging web true"])(
   async (line) => {
     const { davit, container } = await twoStacks();
     const { code, said, asked } = await davit(line, { answers: ["n"] });
-    expect([code, asked.length]).toEqual([1, 1]);
-    expect(said).toContain(`${OTHER_FILES}hint: to keep those values, use --env-file .env.staging`);
+    expect([code, asked.length]).toEqual([4, 1]);
+    expect(said).toContain(`${OTHER_FILES}  hint: to keep those values, use --env-file .env.staging`);
     expect((await container("staging_web")).env).toEqual({ DB: "staging" });
   },
 );
 
-test("with --yes, other env files cause a warning and no question", async () => {
+test("with --yes, other env files cause no question", async () => {
   const { davit } = await twoStacks();
   expect(await davit("deploy -d -p staging --yes", { answers: ["n"] })).toMatchObject({ code: 0, asked: [] });
 });
 
-test("without a terminal, other env files cause a warning, until the whole stack is deployed with them", async () => {
-  const { davit, harness } = await twoStacks();
-  const cli = harness();
-  expect(
-    await findRunSource(cli.context(), { projectName: "staging", build: false, deployed: false }, "web"),
-  ).toBeDefined();
-  expect(cli.stderr).toContain(OTHER_FILES);
-  for (const rest of ["--dry-run", "-d web", "-d"])
-    expect(await davit(`deploy -p staging ${rest}`)).toMatchObject({
-      code: 0,
-      said: expect.stringContaining(OTHER_FILES),
-    });
-  expect((await davit("deploy -d -p staging")).said).not.toContain("warning");
+test("a script is refused other env files, and a dry run shows that", async () => {
+  const { davit } = await twoStacks();
+  const said = expect.stringContaining(OTHER_FILES);
+  for (const line of ["run -p staging web true", "deploy -p staging -d web", "deploy -p staging -d"])
+    expect(await davit(line)).toMatchObject({ code: 4, said });
+  expect(await davit("deploy -p staging --dry-run")).toMatchObject({ code: 0, said });
+  expect(JSON.parse((await davit("deploy -p staging --dry-run --json")).said.split("\ndanger")[0] ?? "")).toMatchObject(
+    {
+      dangers: [{ kind: "other_env_files", subject: "staging" }],
+    },
+  );
+});
+
+test.each(["-d web", "-d"])("after consent to other env files, `deploy %s` asks nothing", async (rest) => {
+  const { davit } = await twoStacks();
+  await davit(`deploy -p staging --yes ${rest}`);
+  expect(await davit(`deploy -p staging ${rest}`)).toMatchObject({
+    code: 0,
+    said: expect.not.stringContaining("danger"),
+  });
+});
+
+test("a link named .env is the same file wherever it leads, as in a pipeline", async () => {
+  const { davit, cwd } = await twoStacks();
+  for (const value of ["one", "two"]) {
+    rmSync(join(cwd, ".env"));
+    symlinkSync(join(localFolder({ "app.env": `DB=${value}` }).cwd, "app.env"), join(cwd, ".env"));
+    expect((await davit("deploy -d")).code).toBe(0);
+  }
+});
+
+test.each([
+  ["NEW=1", 0],
+  ["DB=live\nNEW=1", 0],
+  ["DB=other", 4],
+])("a project's first env file with %j gets exit code %i", async (text, code) => {
+  const { davit, write } = await localProject(
+    "web: {image: web:v1, environment: {DB: '${DB:-live}', NEW: '${NEW:-}'}}",
+  );
+  await davit("deploy -d");
+  write(".env", text);
+  expect((await davit("deploy -d")).code).toBe(code);
 });
 
 test("an env file is the same from a folder below the project", async () => {
   const { davit, cwd } = await twoStacks();
   expect((await davit("deploy --env-file ../.env.staging", { cwd: join(cwd, ".docker") })).said).not.toContain(
-    "warning",
+    "danger",
   );
 });
 
@@ -61,19 +89,19 @@ test.each([
   "environment: [DB]",
   "command: serve $DB",
   "env_file: [{path: .env, required: false}]",
-])("a missing env file cannot empty the value of `%s`, unless the shell sets it", async (keys) => {
+])("a missing env file needs consent to empty the value of `%s`", async (keys) => {
   const { davit, cwd, container } = await twoStacks(keys);
   const before = await container();
   rmSync(join(cwd, ".env"));
   expect(await davit("deploy -d")).toMatchObject({ code: 4, said: expect.stringContaining("would empty DB") });
   expect(await container()).toEqual(before);
-  expect((await davit("deploy -d", { env: { DB: "" } })).code).toBe(0);
+  expect((await davit("deploy -d", { env: { DB: "" } })).said).not.toContain("would empty");
 });
 
-test("a missing env file is only a warning if its variables have defaults", async () => {
+test("a missing env file also needs consent if its variables have defaults", async () => {
   const { davit, cwd } = await twoStacks("environment: {DB: '${DB:-local}', NEVER_SET: $NEVER_SET}");
   rmSync(join(cwd, ".env"));
-  expect(await davit("deploy -d")).toMatchObject({ code: 0, said: expect.stringContaining("reads no env file") });
+  expect(await davit("deploy -d")).toMatchObject({ code: 4, said: expect.stringContaining("reads no env file") });
 });
 
 test.each([
@@ -82,14 +110,14 @@ test.each([
   "environment: [DB]",
   "command: 'serve ${DB:-dev}'",
   "env_file: .env",
-])("a terminal asks before a missing line changes `%s`, and a script is warned once", async (keys) => {
+])("a missing line needs consent once before it changes `%s`", async (keys) => {
   const { davit, write, container } = await twoStacks(keys);
   const before = await container();
   write(".env", "");
-  const said = expect.stringContaining("loses the value of DB");
-  expect(await davit("deploy -d", { answers: ["n"] })).toMatchObject({ code: 1, said });
+  const said = expect.stringContaining("would lose the value of DB");
+  expect(await davit("deploy -d")).toMatchObject({ code: 4, said });
   expect(await container()).toEqual(before);
-  expect(await davit("deploy -d")).toMatchObject({ code: 0, said });
+  expect(await davit("deploy -d --yes")).toMatchObject({ code: 0, said });
   expect(await davit("deploy -d", { answers: ["n"] })).toMatchObject({ code: 0, asked: [] });
 });
 
@@ -99,9 +127,9 @@ test("a terminal asks about a line that a service's own env_file has lost, but n
   await davit("deploy -d");
   write("compose.yaml", `name: shop\nservices: {${services.replace("DEBUG=1", "")}}`);
   write("web.env", "");
-  const said = expect.stringContaining("loses the value of PASSWORD (from the env_file of web) in");
-  expect(await davit("deploy -d", { answers: ["n"] })).toMatchObject({ code: 1, said });
-  write(".env", "");
+  const said = expect.stringContaining("lose the value of PASSWORD (from the env_file of web), because");
+  expect(await davit("deploy -d", { answers: ["n"] })).toMatchObject({ code: 4, said });
+  write("web.env", "PASSWORD=a");
   expect((await davit("deploy -d")).code).toBe(0);
 });
 
@@ -109,7 +137,7 @@ test("the question about a missing env file names the variable that would get it
   const { davit, cwd } = await twoStacks("environment: {KEY: '${DB:-dev}'}");
   rmSync(join(cwd, ".env"));
   const { code, said, asked } = await davit("deploy -d", { answers: ["n"] });
-  expect([code, asked.length, said]).toEqual([1, 1, expect.stringContaining("loses the value of DB")]);
+  expect([code, asked.length, said]).toEqual([4, 1, expect.stringContaining("loses the value of DB")]);
 });
 
 test.each([
@@ -130,7 +158,7 @@ test.each([
   const { davit, write } = await twoStacks("environment: {DB: $DB}}, other: {image: web:v1");
   write(".env", "");
   expect(await davit(line, { env, answers: ["n"] })).toMatchObject({ code: 0, asked: [] });
-  expect((await davit("deploy -d", { answers: ["n"] })).code).toBe(1);
+  expect((await davit("deploy -d", { answers: ["n"] })).code).toBe(4);
 });
 
 test("a value in the shell does not stand in for a service's optional env_file", async () => {

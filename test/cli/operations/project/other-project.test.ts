@@ -81,7 +81,7 @@ test("no command of another project changes the stack, and the suggested name de
       code: 4,
       said: expect.stringContaining("shop/docker"),
     });
-  for (const line of ["deploy", "down -v"]) expect((await davit("blog/docker", line, { answers: ["n"] })).code).toBe(1);
+  for (const line of ["deploy", "down -v"]) expect((await davit("blog/docker", line, { answers: ["n"] })).code).toBe(4);
   expect([...backend.model.state.service.values()]).toEqual(before);
   const advice = { code: 0, said: expect.stringContaining("add --name blog,") };
   expect(await davit("blog/docker", "deploy --dry-run")).toMatchObject(advice);
@@ -245,14 +245,15 @@ test("equal services and ports make any folder a copy, unless it runs other imag
   expect(await deploy("blog/app", composeFile({ more }).replace("web:v1", "ghost"))).toBe(4);
 });
 
-test("a script that changes the domain of a stack without a record gets only a warning", async () => {
+test("--yes agrees to another domain for a stack without a record, but not to another program", async () => {
   const { deploy, davit, write, forgetProjects } = await setUp();
   await deploy("shop/docker", composeFile({ more: route("a.test") }));
   forgetProjects();
   const file = composeFile({ tag: "v2", more: route("b.test") });
   expect(await deploy("blog/docker", file.replace("web:v2", "ghost"))).toBe(4);
   write("shop/docker/compose.yaml", file);
-  expect(await davit("shop/docker", "deploy -d")).toMatchObject({
+  expect((await davit("blog/docker", "deploy -d --yes")).code).toBe(4);
+  expect(await davit("shop/docker", "deploy -d --yes")).toMatchObject({
     code: 0,
     said: expect.stringContaining("serves a.test"),
   });

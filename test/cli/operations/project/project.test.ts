@@ -156,7 +156,7 @@ describe("davit down", () => {
   test("on a terminal, `davit down` asks for confirmation and names the data that it will delete", async () => {
     const { davit, running } = await project();
     expect(await davit("down -v", { answers: ["n"] })).toMatchObject({
-      code: 1,
+      code: 4,
       asked: ["Remove stack shop (4 services), and delete the data of shop_data? [y/N] "],
     });
     expect(await davit("down agent", { answers: ["y"] })).toMatchObject({

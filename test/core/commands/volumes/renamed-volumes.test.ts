@@ -4,8 +4,14 @@ import { expect, test } from "vitest";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
 import { removeVolume } from "#core/commands/volumes/volumes.ts";
+import type { StackSpec } from "#core/model/services/service-spec.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
+
+function dangersOf({ world }: Shop, stack: StackSpec) {
+  return deployStack(stack)(world.state, commandContext(world.nowMs)).dangers?.map(({ message }) => message);
+}
 
 test.each([
   ["renamed", [expect.stringContaining("shop_db uses the volume data again instead of renamed")]],
@@ -20,16 +26,16 @@ test.each([
   },
 );
 
-test("a deployment warns if a service gets another volume at the same path, although the stack still declares both", () => {
+test("it is a danger if a service gets another volume at the same path, although the stack still declares both", () => {
   const next = stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: "other" })]);
-  const { warnings } = new Shop().run(deployStack({ ...next, volumes: [...next.volumes, volumeOf("shop", "data")] }));
-  expect(warnings).toEqual([expect.stringContaining("shop_db gets the volume other instead of data")]);
+  const dangers = dangersOf(new Shop(), { ...next, volumes: [...next.volumes, volumeOf("shop", "data")] });
+  expect(dangers).toEqual([expect.stringContaining("shop_db gets the volume other instead of data")]);
 });
 
 test.each([
   [(path: string) => `${path}x`, 1],
   [(path: string) => `${path}/`, 0],
-])("a deployment and a rollback warn if the path of a volume is left without a mount (case %#)", (change, count) => {
+])("a deployment and a rollback say if the path of a volume is left without a mount (case %#)", (change, count) => {
   const db = serviceOf("shop", "db", { replicas: 1, volume: "data" });
   const { container } = db.template;
   const mounts = container.mounts.map((mount) => ({ ...mount, target: change(mount.target) }));
@@ -38,14 +44,33 @@ test.each([
   const expected = Array.from({ length: count }, () =>
     expect.stringMatching(/no longer has the volume data at .* lost with each task/),
   );
-  expect(shop.run(deployStack(stackOf("shop", [changed]))).warnings).toEqual(expected);
+  expect(dangersOf(shop, stackOf("shop", [changed]))).toEqual(expected);
+  shop.run(deployStack(stackOf("shop", [changed])));
   shop.settle();
   expect(shop.run(rollbackStack("shop")).warnings).toEqual(expected);
 });
 
 test("a deployment that renames a volume says which service starts without the earlier data", () => {
   const next = stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: "other" })]);
-  expect(new Shop().run(deployStack(next)).warnings.join()).toContain("shop_db gets the volume other instead of data");
+  expect(dangersOf(new Shop(), next)?.join()).toContain("shop_db gets the volume other instead of data");
+});
+
+test("a volume that has data already takes the place of another without a danger", () => {
+  const shop = new Shop();
+  const [volume] = shop.addVolumes(1);
+  const next = stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: volume ?? "" })]);
+  expect(dangersOf(shop, next)).toEqual([]);
+  expect(shop.run(deployStack(next)).warnings.join()).toContain("instead of data");
+});
+
+test("it is a danger if a new volume hides files of another, and if a mount is dropped with its volume", () => {
+  const db = serviceOf("shop", "db", { replicas: 1, volume: "data" });
+  const { container } = db.template;
+  const inner = container.mounts.map((mount) => ({ ...mount, volume: "up", target: `${mount.target}/up` }));
+  const withMounts = (mounts: typeof container.mounts) =>
+    stackOf("shop", [{ ...db, template: { ...db.template, container: { ...container, mounts } } }]);
+  expect(dangersOf(new Shop(), withMounts([...container.mounts, ...inner]))?.join()).toContain("are hidden");
+  expect(dangersOf(new Shop(), withMounts([]))?.join()).toContain("no longer has the volume data");
 });
 
 test("an automatic rollback says that the writes of the failed version stay in another volume", () => {

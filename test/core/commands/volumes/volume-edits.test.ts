@@ -34,6 +34,7 @@ function deployed() {
   const run = (command: Command<unknown>) =>
     applyChanges(state, command(state, commandContext((nowMs += 1_000))).changes);
   run(deployStack(stackWith("first", { digest: "first" })));
+  for (const first of state.deployment.values()) state.deployment.set(first.id, { ...first, outcome: "succeeded" });
   const volume = () => volumeByName(state, "shop_conf") ?? expect.fail();
   /** Returns the version and the files of each service. */
   const files = () =>

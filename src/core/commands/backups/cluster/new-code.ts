@@ -24,7 +24,7 @@ const CODE_ID_CHARS = 16;
 export type NodeImage = { readonly nodeId: NodeId; readonly request: PrepareImageRequest };
 
 /**
- * `code` identifies the new images and migrations: one hash each, or TAG@DIGEST as two hashes. `images` are those that
+ * `code` identifies the new images, mounted files and migrations: one hash each, or TAG@DIGEST as two hashes. `images` are those that
  * the nodes are going to need.
  */
 export type NewCode = {
@@ -53,15 +53,20 @@ export function newCodeIn(before: State, changes: readonly Change[], { hash }: C
       const version = currentVersion(after, service);
       const old = before.service.get(service.oneOffSourceId ?? service.id);
       const previous = old && currentVersion(before, old);
-      const mountsData = version.spec.template.container.mounts.some(
-        ({ kind }) => kind === "volume" || kind === "bind",
-      );
+      const { container } = version.spec.template;
+      const mountsData = container.mounts.some(({ kind }) => kind === "volume" || kind === "bind");
       const touchesData =
         own.some((one) => one.services.some(({ id }) => id === old?.id)) ||
         (old === undefined && mountsData) ||
         canReachOtherData(after, version.spec);
       const isMigration = servicesAwaiting(after, service).length > 0;
-      if (hasOtherImage(previous, version) && (touchesData || isMigration)) return imageOf(version).map(idOf).join("@");
+      const changedCode = [
+        ...(hasOtherImage(previous, version) ? [imageOf(version).map(idOf).join("@")] : []),
+        ...(previous === undefined || isServerlessFunction(container)
+          ? []
+          : editedFilesOf(previous, version).map(idOf)),
+      ];
+      if (changedCode.length > 0 && (touchesData || isMigration)) return changedCode;
       return isMigration && previous?.templateHash !== version.templateHash ? idOf(version.templateHash) : [];
     });
     const images = services.flatMap((service) => imagesFor(after, service, currentVersion(after, service)));
@@ -75,6 +80,18 @@ function imageOf({ spec, imageDigest }: ServiceVersion): readonly string[] {
   return isServerlessFunction(container)
     ? [canonicalJson(container.mounts.filter(({ target }) => target === BUNDLE_FOLDER))]
     : [container.image, ...(imageDigest === undefined ? [] : [imageDigest])];
+}
+
+/** A mounted file may be a script. Returns one text for all files that the version brings, if it brings any. */
+function editedFilesOf(previous: ServiceVersion, version: ServiceVersion): readonly string[] {
+  const filesOf = ({ spec }: ServiceVersion): readonly string[] =>
+    spec.template.container.mounts.flatMap((mount) => {
+      if (mount.kind === "volume") return mount.edit ?? [];
+      return mount.kind === "config" || mount.kind === "folder" ? canonicalJson(mount) : [];
+    });
+  const known = new Set(filesOf(previous));
+  const edited = filesOf(version).filter((file) => !known.has(file));
+  return edited.length === 0 ? [] : [edited.join()];
 }
 
 /** `davit run` knows only the tag of an image, and the deployment after it knows the digest too. */

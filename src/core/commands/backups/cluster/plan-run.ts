@@ -124,6 +124,16 @@ export function chooseIndexNode(
   return obstacles.find(({ kind }) => kind === "wait") ?? obstacles[0] ?? fail(none);
 }
 
+/** Says which node the backup of the stack needs, and does not have now. */
+export function findAbsentNode(world: World, stack: string, backup: ClusterBackup): string | undefined {
+  const index = chooseIndexNode(world, backup.repository);
+  if (index.kind !== "proceed") return index.reason;
+  const holders = (dataByStack(world.state, backup).get(stack) ?? []).flatMap(
+    ({ nodeId }) => world.state.node.get(nodeId ?? "") ?? [],
+  );
+  return holders.flatMap((node) => nodeObstacle(world, node) ?? [])[0]?.reason;
+}
+
 /** Whether the files that were read are still the stack's data, and these versions have run on them. */
 export function isStillValid(plan: StackPlan, now: StackPlan | Obstacle): boolean {
   if (plan.data.length === 0) return true;

@@ -33,8 +33,9 @@ export type BackupAttempt = {
   readonly versions: StackEntry["versions"];
   readonly doneBytes: number;
   readonly totalBytes: number;
-  /** Why the update should not wait any longer, or why the backup has failed. */
+  /** Why the backup has failed. */
   readonly trouble?: string | undefined;
+  readonly waitsFor?: string | undefined;
   /** Set once it has ended. */
   readonly ageMs?: number | undefined;
   readonly entry?: StackEntry | undefined;
@@ -52,10 +53,9 @@ export function hasSameVersions(state: State, stack: string, { versions }: Pick<
   return deepEqual(keysOf(servicesOfStack(state, stack)), keysOf(versions));
 }
 
-/** Whether an update can go on. A caller who `decides` what follows trouble gets another attempt after a failure. */
-export function isAnswered(attempt: BackupAttempt | undefined, decides: boolean): boolean {
-  if (attempt === undefined || (attempt.ageMs ?? 0) > FRESH_MS) return false;
-  return attempt.entry !== undefined || (!decides && attempt.trouble !== undefined);
+/** Whether the backup has succeeded or failed so recently that an update can go by that. */
+export function isAnswered(attempt: BackupAttempt | undefined): boolean {
+  return (attempt?.ageMs ?? Infinity) <= FRESH_MS;
 }
 
 /** Without a new backup, the last one of the whole cluster serves if the same versions have written it. */

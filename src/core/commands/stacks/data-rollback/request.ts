@@ -1,7 +1,7 @@
 // Defines the command that requests a rollback of a stack with its data. It only checks and records the request:
 // nothing stops until the backup has arrived. Pure.
 
-import { DavitError } from "../../../base/errors.ts";
+import { type Danger, DavitError } from "../../../base/errors.ts";
 import { formatUtcMinute } from "../../../base/format-time.ts";
 import { asId } from "../../../base/ids.ts";
 import { optionalField } from "../../../base/optional-field.ts";
@@ -22,7 +22,7 @@ import { findObstacle, putRollback } from "./stages.ts";
 export type DataRollbackRequest = BackupWish & {
   /** The backup of the plan to which the user has agreed. */
   readonly backupId?: string | undefined;
-  /** Set if the user has agreed that some data stays as it is, or only asks for the plan. */
+  /** Set if the request itself allows that some data stays as it is. Otherwise that is a danger. */
   readonly allowsStaying: boolean;
   readonly worldOf: (state: State) => World;
 };
@@ -50,7 +50,7 @@ export function requestDataRollback(request: DataRollbackRequest): Command<DataR
     const code = returnWithData(state, context, deployment);
     const choice = { stack, entry, setting, include: checkedFolders(request, entry) };
     const data = chooseData(stateAfter(state, code.changes), choice);
-    checkStaying(request, data);
+    if (data.items.length === 0) throw refusal(stack, ["none of it would go back", ...data.staying].join("; "));
     const id = context.newId();
     const itemId = (): string => `${id.slice(0, REPLACED_ID_CHARS)}${context.newId().slice(REPLACED_ID_CHARS)}`;
     const rollback: DataRollback = {
@@ -71,11 +71,12 @@ export function requestDataRollback(request: DataRollbackRequest): Command<DataR
       throw refusal(stack, obstacle.reason, "nothing was changed. See davit status, and then try again");
     const message = `${stack} returns to deployment ${deployment.number}, and its data to ${formatUtcMinute(entry.atMs)}`;
     const warnings = [...code.result.warnings, ...data.warnings, ...backup.warnings];
-    return outcomeOf(
+    const outcome = outcomeOf(
       { rollback, steps: code.result.steps, warnings, staying: data.staying, isRepeated: false },
       [putRollback(state, rollback)],
       [eventOf("stack.data_rollback_requested", { id: stack, name: stack }, message)],
     );
+    return { ...outcome, dangers: stayingDangers(request, data) };
   };
 }
 
@@ -92,12 +93,9 @@ function checkedFolders({ stack, include }: DataRollbackRequest, { data }: Stack
   );
 }
 
-function checkStaying({ stack, allowsStaying }: DataRollbackRequest, { items, staying }: ChosenData): void {
-  if (items.length === 0) throw refusal(stack, ["none of it would go back", ...staying].join("; "));
-  if (staying.length > 0 && !allowsStaying)
-    throw refusal(
-      stack,
-      `some would keep its newer writes: ${staying.join("; ")}`,
-      "to accept that, run the command in a terminal (API: allowNewerData)",
-    );
+function stayingDangers({ stack, allowsStaying }: DataRollbackRequest, { staying }: ChosenData): readonly Danger[] {
+  if (staying.length === 0 || allowsStaying) return [];
+  const message = `some data of ${stack} would keep its newer writes: ${staying.join("; ")}`;
+  const hint = "to go on without that data, run the command in a terminal, without --yes";
+  return [{ kind: "mixed_data", subject: stack, message, hint }];
 }

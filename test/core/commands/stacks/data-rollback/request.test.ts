@@ -3,6 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import { endBackups } from "#core/commands/backups/cluster/settings.ts";
+import { requestDataRollback } from "#core/commands/stacks/data-rollback/request.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
 import { moveVolume, resolveImportTarget } from "#core/commands/volumes/volume-transfers.ts";
@@ -16,6 +17,7 @@ import {
   on,
   shopServices,
 } from "#test/fakes/backed-up-cluster.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
 
 const [N1, N2] = [asId<"node">("n1"), asId<"node">("n2")];
 const UPLOADS = on("n2", "uploads:/uploads");
@@ -74,8 +76,13 @@ describe("refusals", () => {
 });
 
 describe("data that stays", () => {
+  function dangerOf({ state, worldOf, nowMs }: BackedUpCluster, include: readonly string[] = []) {
+    const command = requestDataRollback({ stack: "shop", include, allowsStaying: false, worldOf });
+    return command(state, commandContext(nowMs)).dangers?.[0]?.message;
+  }
+
   function expectStays(model: BackedUpCluster, text: string): void {
-    expect(() => model.requestDataRollback()).toThrow(`some would keep its newer writes: ${text}`);
+    expect(dangerOf(model)).toContain(`would keep its newer writes: ${text}`);
     const { rollback, staying } = model.requestDataRollback({ allowsStaying: true });
     expect([rollback.items.map(({ name }) => name), staying]).toEqual([["shop_db"], [expect.stringContaining(text)]]);
   }
@@ -87,7 +94,7 @@ describe("data that stays", () => {
 
   test("a host's folder stays if another stack mounts a part of it, even with --include", () => {
     const model = updatedShop(FOLDER).compose("blog", { web: on("n2", "/srv/files/blog:/files") });
-    expect(() => model.requestDataRollback({ include: ["/srv/files"] })).toThrow("blog uses it too");
+    expect(dangerOf(model, ["/srv/files"])).toContain("blog uses it too");
   });
 
   test("a volume that is excluded from the backups stays, with a warning", () => {
