@@ -63,7 +63,7 @@ async function measureRun(site: Deployment): Promise<Run> {
   site.application.writeProject(site, 2);
   const backedUp = await underWrites(site, async () => {
     const output = await site.must("davit deploy --no-wait-monitor");
-    if (!output.includes("backing up") || output.includes("is not backed up")) throw new Error(output);
+    if (!output.includes("backing up")) throw new Error(output);
   });
   const undo = await underWrites(site, () => site.must(UNDO));
   return { restart, plain, byHand, backedUp, undo };

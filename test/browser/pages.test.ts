@@ -15,7 +15,7 @@ const PAGES = {
   "": "shop_mail does not run",
   stacks: "shop.example.com",
   "stacks/shop": "shop_report",
-  "stacks/shop/deployments": "Roll back",
+  "stacks/shop/deployments": "failed: shop_mail",
   services: /^Services.*shop_worker/,
   "services/shop_web": "peak",
   "services/shop_web/logs": "8 lines",

@@ -42,18 +42,22 @@ test("the dashboard groups services by stack, shows a function under its own nam
 });
 
 test("a stack's page lists its deployments, and rolls back the newest one after showing the plan", async () => {
-  const { page, main, client } = await openShop("deployer");
+  const { page, main, client, backend } = await openShop("deployer");
   await page.getByRole("link", { name: "Stack shop" }).click();
   await expectText(main, /shop_data.*shop_worker.*Jobs.*shop_report/);
   await page.getByRole("link", { name: "Deployments" }).click();
   const deployments = page.getByRole("article");
   await expectText(deployments.first(), /in progress.*by owner.*shop_apiv1 → v2image api:3.1 → api:3.2/);
   await expectText(deployments.last(), /failed: shop_mail.*shop_cacheaddedimage redis:7/);
+  expect(await page.getByRole("button", { name: "Roll back" }).count()).toBe(0);
+  const { deployment } = backend.model.state;
+  for (const one of deployment.values()) if (one.number === 1) deployment.set(one.id, { ...one, outcome: "succeeded" });
+  await page.reload();
   await page.getByRole("button", { name: "Roll back" }).click();
   await expectText(page.getByRole("dialog"), "shop_api: version 2 → 1");
   expect((await client("GET /v1/services/{ref}", { ref: "shop_api" })).version).toBe(2);
   await page.getByRole("dialog").getByRole("button", { name: "Roll back" }).click();
-  await expectText(deployments.first(), /\(rollback\).*shop_apiv2 → v1/);
+  await expectText(deployments.first(), /\(rollback to 1\).*shop_apiv2 → v1/);
   expect(await page.getByRole("button", { name: "Roll back" }).count()).toBe(0);
 });
 

@@ -71,7 +71,7 @@ test("a build names the .env that it copies, asks before a push, and its hint ke
   const { sh } = project("copied", { web: { ...BUILT, image: `${lab.registry}/copied` } });
   await sh("echo PASSWORD=secret > .env; sed -i 's|COPY.*|COPY . /app|' Dockerfile");
   expect(await sh(declining("davit deploy --build"))).toMatch(/copies .env .*nothing was changed/s);
-  const said = await sh("davit deploy --build");
+  const said = await sh("! davit deploy --build && davit deploy --build --yes");
   expect(await sh("davit exec web ls -a /app")).toContain(".env");
   expect(await sh(`${/printf .*/.exec(said)?.[0]} && davit deploy --build`)).not.toContain("copies");
   expect(await sh("davit exec web ls -a /app")).not.toContain(".env");
@@ -81,7 +81,7 @@ test("a terminal asks before a missing line or env file changes a live value", a
   const environment = { PASSWORD: "${PASSWORD}", KEY: "${KEY:-dev}" };
   const { sh } = project("lines", { web: { image: `${lab.registry}/web:v1`, environment } });
   await sh("printf 'PASSWORD=a\\nKEY=b' > .env; davit deploy; echo KEY=b > .env");
-  expect(await sh(declining("davit deploy"))).toContain("loses the value of PASSWORD");
+  expect(await sh(declining("davit deploy"))).toContain("lose the value of PASSWORD");
   expect(await sh(`rm .env; ${declining("PASSWORD=a davit deploy")}`)).toContain("loses the value of KEY");
   expect(await sh("davit exec web sh -c 'echo $PASSWORD $KEY'")).toBe("a b");
 });
@@ -97,12 +97,12 @@ test("two builds with the same image names on one Docker each deploy their own c
   expect(await lab.on("n1", "docker images -q davit-build")).toBe("");
 });
 
-test("staging is warned of production's env file, and a checkout without .env is refused", async () => {
+test("staging does not get production's env file, and a checkout without .env is refused", async () => {
   const { sh } = project("shop", { web: { image: `${lab.registry}/web:v1`, environment: { DB: "${DB}" } } });
   await sh("echo DB=live > .env; printf 'DB=test\\nCOMPOSE_PROJECT_NAME=staging' > .env.staging");
   await sh("davit deploy && davit deploy --env-file .env.staging");
-  for (const line of ["run -p staging web true", "deploy -p staging --dry-run"])
-    expect(await sh(`davit ${line}`)).toContain("use --env-file .env.staging");
+  for (const line of ["! davit run -p staging web true", "davit deploy -p staging --dry-run"])
+    expect(await sh(line)).toContain("use --env-file .env.staging");
   for (const command of ["run", "exec"])
     expect(await sh(`COMPOSE_ENV_FILES=.env.staging davit ${command} web sh -c 'echo $DB'`)).toMatch(/test$/);
   expect(await sh("rm .env; ! davit deploy")).toContain("would empty DB");

@@ -127,12 +127,12 @@ test("after two failed releases, one rollback returns all services to the last g
   expect(await site.run("davit rollback")).toMatchObject({ exitCode: 4 });
 });
 
-test("a script undoes only the last of two failed releases that changed different services, unless it agrees", async () => {
+test("a script undoes two failed releases that changed different services only if it agrees", async () => {
   const { route } = open("steps");
   await deploy({ web: { ...notes("v0"), ...route }, worker: worker("v1") });
   await deploy({ web: { ...notes("crashes"), ...route }, worker: worker("v2") }, 6);
   await deploy({ web: { ...notes("crashes"), environment: { TRY: "2" }, ...route }, worker: worker("v2") }, 6);
-  expect(await site.must("davit rollback")).toContain("would also return steps_worker from version 2 to 1");
+  expect(await site.must("! davit rollback")).toContain("must also return steps_worker from version 2 to 1");
   expect(await running()).toEqual(["web v1", "worker v2"]);
   await site.must("davit rollback --yes");
   expect(await running()).toEqual(["web v1", "worker v1"]);

@@ -65,7 +65,7 @@ export class Deployment extends ProjectFolder {
   async updateWithBackup(): Promise<void> {
     const output = await this.update();
     expect(output).toContain(`backing up ${this.name} before its update`);
-    expect(output).not.toContain("is not backed up");
+    expect(output).not.toContain("without a backup");
   }
 
   read(): ReturnType<Application["read"]> {

@@ -92,7 +92,7 @@ test.each(VICTIMS)(
 );
 
 test.each(VICTIMS.map((victim, at) => [victim, `killed${at}`]))(
-  "if %s is killed during the backup, the update can be undone, or has warned that it cannot",
+  "if %s is killed during the backup, the update runs only after a backup, and can be undone",
   async (victim, name) => {
     const own = await Deployment.start(cluster, name, notes({ hasFiles: true }));
     onTestFinished(() => own.remove());
@@ -105,14 +105,12 @@ test.each(VICTIMS.map((victim, at) => [victim, `killed${at}`]))(
     await kill(victim);
     const ended = await first;
     await cluster.coordinator.untilConnected();
-    const output = ended.output + (ended.exitCode === 0 ? "" : await own.succeed("davit deploy"));
+    if (ended.exitCode !== 0) await own.succeed("davit deploy");
     await own.application.untilDamaged(own);
     const undo = await own.type(UNDO);
     const { version, rows, files } = await own.read();
     const result = { hasFailed: undo.exitCode !== 0, version, rows: rows.length, files: files.length };
-    const undone = { hasFailed: false, version: 1, rows: 10, files: 10 };
-    const refused = { hasFailed: true, version: 2, rows: 0, files: 0 };
-    expect(result, undo.output).toEqual(output.includes("is not backed up") ? refused : undone);
+    expect(result, undo.output).toEqual({ hasFailed: false, version: 1, rows: 10, files: 10 });
   },
   TIMEOUT_MS,
 );

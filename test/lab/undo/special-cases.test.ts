@@ -11,8 +11,8 @@ import { startClusterWithServer, turnOnBackups } from "./backed-up-cluster.ts";
 import { Deployment, missingFrom, UNDO } from "./deployment.ts";
 import { Witness } from "./witness.ts";
 
-/** davit waits 10 s for a silent repository. The rest is for a busy machine. */
-const SILENCE_MS = { least: 9_000, most: 16_000 };
+/** davit waits 60 s for a silent repository. The rest is for a busy machine. */
+const LONGEST_SILENCE_MS = 80_000;
 
 const lab = testLab();
 let cluster: Cluster;
@@ -81,17 +81,17 @@ test("--no-backup makes no backup, and the undo is then refused instead of using
   await expectRefusal(site, /not backed up before its update/);
 });
 
-test("a script waits about 10 s for a silent repository, and deploys with a warning", async () => {
+test("a script waits at most about a minute for a silent repository, and then deploys only with --no-backup", async () => {
   const site = await start("silent");
   site.application.writeProject(site, 2);
   await lab.cut("nas", "all");
   onTestFinished(async () => void (await lab.heal()));
   const startedMs = performance.now();
-  const output = await site.succeed("davit deploy --detach");
+  const { exitCode, output } = await site.type("davit deploy --detach");
   const tookMs = performance.now() - startedMs;
-  expect(output).toContain("warning: silent is not backed up before this update: ");
-  expect(tookMs).toBeGreaterThan(SILENCE_MS.least);
-  expect(tookMs).toBeLessThan(SILENCE_MS.most);
+  expect([exitCode, output, (await site.read()).version]).toEqual([4, expect.stringContaining("without a backup"), 1]);
+  expect(tookMs).toBeLessThan(LONGEST_SILENCE_MS);
+  await site.succeed("davit deploy --detach --no-backup");
   await waitUntil("version 2 answers", 60_000, async () => (await site.read()).version === 2);
   await lab.heal();
   await expectRefusal(site, /not backed up before its update/);

@@ -115,14 +115,14 @@ function goesFurtherDanger({ stack, number }: Deployment, changes: readonly stri
     kind: "rollback_goes_further",
     subject: stack,
     message: `to return to deployment ${number}, its last good one, ${stack} must also ${changes.join(", ")}`,
-    hint: "to undo the last change of only one service, use davit service rollback",
+    hint: "to undo the last change of only one service, use davit service rollback SERVICE",
   };
 }
 
 function noGoodDeploymentError(stack: string, history: History): DavitError {
   if (history.length < 2) return nothingToRollBackError(stack, "it has had no deployment before this one");
   return new DavitError("conflict", `cannot roll back ${stack}: none of its earlier deployments has succeeded`, {
-    hint: "deploy a corrected file. To return one service to a version that has worked, use davit service rollback",
+    hint: "deploy a corrected file. To return one service to a version that has worked, use davit service rollback SERVICE",
   });
 }
 

@@ -25,7 +25,7 @@ export function Deployments({ stack, services }: DeploymentsProps): VNode {
     .join();
   const { value, failure } = useQuery("GET /v1/stacks/{name}/deployments", { name: stack }, refreshKey);
   if (value === undefined) return <LoadingOrFailure failure={failure} description="the deployments" />;
-  const canRollBack = value.length > 1 && (value[0]?.isRollback === false || value.some((one) => one.isRollbackTarget));
+  const canRollBack = value.some((one) => one.isRollbackTarget);
   return (
     <>
       {value.map((deployment, index) => (
