@@ -27,6 +27,7 @@ export type HarnessOptions = {
   readonly passes?: (delayMs: number) => boolean;
   /** The coordinator's machine. If absent, it is unreachable. */
   readonly coordinatorHost?: CoordinatorHost;
+  readonly isCoordinatorLocal?: boolean;
   readonly restorer?: Restorer;
 };
 
@@ -115,7 +116,7 @@ export class Harness {
         this.cluster = cluster.current;
         return client;
       },
-      isCoordinatorLocal: () => true,
+      isCoordinatorLocal: () => this.#options.isCoordinatorLocal ?? true,
       openCoordinatorHost: async () => this.#options.coordinatorHost,
       restorer: async () => {
         if (this.#options.restorer === undefined) throw new Error("this command restores nothing");

@@ -18,7 +18,7 @@ test.each([
   ["Run `davit node\nwipe n1`.", "no command wipe"],
   ["| `davit job ls\\|wipe` |", "no command wipe"],
   ["`davit help nothing`", "no command nothing"],
-  ["    sudo davit volume forget data --yes", "no flag --yes"],
+  ["    sudo davit volume inspect data --yes", "no flag --yes"],
   ["```\n$ davit status -x\n```", "no flag -x"],
   ["```\nA=1 davit deploy \\\n  --fast\n```", "no flag --fast"],
   ["    TOKEN=$(davit token create ci --forever)", "no flag --forever"],

@@ -20,7 +20,7 @@ async function shopWithBackup(): Promise<BackedUpShop> {
 test("after the backups' host is reinstalled, no backup is shown at any time, and the remedy starts again", async () => {
   const shop = await shopWithBackup();
   await shop.run("volume backup shop_data --verify");
-  await shop.run("node rm --force n2");
+  await shop.run("node rm --force n2 --yes");
   shop.snapshots = undefined;
   expect((await shop.view()).lastAt).toBeUndefined();
   shop.rejoin();
@@ -40,7 +40,7 @@ test("after the backups' host is reinstalled, no backup is shown at any time, an
 test("the remedy for a removed host of backups adds it again, and the backups on its disk then count", async () => {
   const shop = await shopWithBackup();
   const before = await shop.view();
-  await shop.run("node rm --force n2");
+  await shop.run("node rm --force n2 --yes");
   for (const kind of ["volume_backup_missing", "volume_backup_blocked"] as const)
     expect(onlyCommandIn((await problemOf(shop.serving, kind)).remedy, { HOST: "h" }).join(" ")).toBe(
       "node add --name n2 root@h",

@@ -53,7 +53,7 @@ async function start(first: object) {
   const node = state.node.get(N1) ?? expect.fail("no node");
   const outages = {
     lost: () => model.lose(N1),
-    drained: () => paste(serving, "davit node drain n1 --detach"),
+    drained: () => paste(serving, "davit node drain n1 --detach --yes"),
     removed: () => {
       applyChanges(state, removeNode(N1)(state, commandContext(model.nowMs)).changes);
       model.presence.delete(N1);
@@ -183,7 +183,7 @@ test("a service from an earlier release keeps its task and its failover, until t
   const taskIds = [...state.task.keys()];
   await deploy({ db: DB });
   expect([...state.task.keys()]).toEqual(taskIds);
-  expect(await outages.drained()).toContain("which davit does not move: shop_db (/srv/db)");
+  expect(await outages.drained()).toContain("shop_db would start without the data that it has in /srv/db");
   expect(nodesOf("db")).toEqual(["n2"]);
   await expectRemedyEnds(serving, "service_data_at_risk");
   model.lose(asId("n2"));

@@ -98,6 +98,7 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | Refusal>> = {
   "PATCH /v1/nodes/{ref}": REFUSED_WHOLE_CLUSTER,
   "POST /v1/nodes/{ref}/check": REFUSED_WHOLE_CLUSTER,
   "POST /v1/nodes/{ref}/confirm-dead": REFUSED_WHOLE_CLUSTER,
+  "GET /v1/nodes/{ref}/dangers": REFUSED_WHOLE_CLUSTER,
   "GET /v1/nodes/{ref}/state": REFUSED_WHOLE_CLUSTER,
   "GET /v1/nodes/{ref}/tasks": ALLOWED,
   "POST /v1/nodes/{ref}/upgrade": REFUSED_WHOLE_CLUSTER,

@@ -3,7 +3,6 @@
 
 import type { Command, CommandContext } from "@stricli/core";
 import type { DavitClient } from "#client/types.ts";
-import { DavitError } from "#core/base/errors.ts";
 import type { NextRunTime } from "#core/model/services/job.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import type { Restorer } from "#ports/restorer.ts";
@@ -137,15 +136,6 @@ export function printJson(context: CliContext, value: unknown): void {
 export async function askYesNo(context: CliContext, question: string): Promise<boolean> {
   const answer = await context.prompt(`${question} [y/N] `);
   return /^y(es)?$/i.test(answer?.trim() ?? "");
-}
-
-/**
- * Like `askYesNo`, for actions that require confirmation: without a terminal it throws an error with the given hint.
- */
-export async function askConfirmation(context: CliContext, question: string, hint: string): Promise<boolean> {
-  if (!context.canPrompt)
-    throw new DavitError("invalid_input", "cannot ask for confirmation: there is no terminal", { hint });
-  return await askYesNo(context, question);
 }
 
 /** Resolves after the delay, or when the signal aborts. */

@@ -232,4 +232,20 @@ export type DangerKind =
   /** A rollback with data would leave some data at its newer state. */
   | "mixed_data"
   /** A replica or a one-off container would be a second server on the directory of a database. */
-  | "shared_database";
+  | "shared_database"
+  /** No node would be left that can run a service. */
+  | "service_stops"
+  /** Data or backups would stay on a node that their service leaves, or that is removed. */
+  | "data_stays_on_node"
+  /** The volumes of a removed node may hold data that exists nowhere else. */
+  | "only_data_deleted"
+  /** The second copy to promote is empty, or lacks much of the data. */
+  | "outdated_copy"
+  /** Volumes that the command does not name would go back to older data too. */
+  | "other_volumes_go_back"
+  /** The command replaces all settings, and names only some of them. */
+  | "settings_dropped"
+  /** The user's private SSH keys would go to the coordinator. */
+  | "ssh_keys_sent"
+  /** `davit backup now` would write the cluster's keys to a file, and save no data. */
+  | "keys_instead_of_data";

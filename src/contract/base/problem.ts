@@ -9,7 +9,7 @@ import { optional, text, integer } from "./response-fields.ts";
 const kind = optional(z.string() as unknown as z.ZodType<ErrorKind>);
 
 /** Harm that a request would do, and that it does not name. */
-const dangerSchema = z
+export const dangerSchema = z
   .object({
     /** A request agrees to the danger by sending this in the header `davit-consent`. */
     id: text,

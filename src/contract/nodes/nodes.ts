@@ -5,7 +5,7 @@ import { NODE_CONDITIONS, NODE_ROLES } from "../base/constants.ts";
 import { endpoint, booleanParam } from "../base/endpoint.ts";
 import { acceptParam, patchMap, shortText } from "../base/fields.ts";
 import type { Infer } from "../base/infer.ts";
-import type { Problem } from "../base/problem.ts";
+import { dangerSchema, type Problem } from "../base/problem.ts";
 import { optional, text, timestamp, integer } from "../base/response-fields.ts";
 import { resourceAmountsSchema, labelsSchema } from "../services/service-spec.ts";
 import { taskSchema } from "../services/tasks.ts";
@@ -428,6 +428,17 @@ export const removeNode = endpoint("DELETE /v1/nodes/{ref}", {
     accept: acceptParam("own_writes"),
   }),
   sends: "events",
+});
+
+export const listNodeDangers = endpoint("GET /v1/nodes/{ref}/dangers", {
+  summary: "The dangers of draining or removing a node",
+  access: "admin",
+  query: z.strictObject({
+    remove: booleanParam("those of a removal, instead of a drain"),
+    volumes: booleanParam("the removal deletes the node's volumes"),
+    moved: z.string().optional().describe("the volumes that move away before the drain, separated by commas"),
+  }),
+  answer: z.array(dangerSchema),
 });
 
 export const listRemovedNodes = endpoint("GET /v1/removed-nodes", {

@@ -5,6 +5,7 @@ import { z } from "@hono/zod-openapi";
 import { endpoint, booleanParam, integerParam } from "../base/endpoint.ts";
 import { acceptedRiskSchema, acceptParam, shortText } from "../base/fields.ts";
 import type { Infer } from "../base/infer.ts";
+import { dangersField } from "../base/problem.ts";
 import { optional, text } from "../base/response-fields.ts";
 import { volumeBackupSchema } from "./backups.ts";
 
@@ -340,7 +341,8 @@ export const promoteVolume = endpoint("POST /v1/volumes/{ref}/promote", {
     "Starts the services of a volume from its second copy, because its node is lost. Data written since the last sync remains only on the lost node",
   access: "deploy",
   ifMatch: true,
-  answer: volumeSchema,
+  query: z.strictObject({ dryRun: booleanParam("only check the promotion, and list its dangers") }),
+  answer: volumeSchema.extend({ dangers: dangersField }),
 });
 
 const nodeQuery = z.strictObject({

@@ -9,7 +9,7 @@ import type { World } from "../model/world.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
 import { isEligibleIfEmpty } from "./filters.ts";
 import { place } from "./place.ts";
-import { placementRequest } from "./placement-request.ts";
+import { type PlacementRequest, placementRequest } from "./placement-request.ts";
 import { schedulingContext } from "./scheduling-context.ts";
 
 /**
@@ -25,17 +25,21 @@ export function firstTaskPlacementFailure(
   const { template } = version.spec;
   const volumes = volumeNames(template, 1);
   if (lockedVolumes(world.state).some(({ volume }) => volumes.includes(volume))) return undefined;
-  // Ignore co-location (`with`) and affinity: the other services may also be scaled to zero, and scale up with this
-  // one.
-  const { with: _with, affinity: _affinity, ...placement } = template.placement;
-  const request = {
-    ...placementRequest(service, version, { forceUpdateCount: service.forceUpdateCount, slot: 1 }, new Set()),
-    template: { ...template, placement },
-  };
+  const request = ownPlacementRequest(service, version, 1);
   const result = place(world, clusterUsage, nowMs, request);
   if ("placed" in result || result.isWaitingForNodes === true) return undefined;
   const context = schedulingContext(world, clusterUsage, nowMs, request);
   const mayPreempt =
-    placement.preempt === true && [...clusterUsage.nodes].some((usage) => isEligibleIfEmpty(context, usage));
+    template.placement.preempt === true && [...clusterUsage.nodes].some((usage) => isEligibleIfEmpty(context, usage));
   return mayPreempt ? undefined : result.reason;
+}
+
+/** Leaves out co-location (`with`) and affinity, for when the other services may start or move together with this one. */
+export function ownPlacementRequest(service: Service, version: ServiceVersion, slot: number): PlacementRequest {
+  const { template } = version.spec;
+  const { with: _with, affinity: _affinity, ...placement } = template.placement;
+  return {
+    ...placementRequest(service, version, { forceUpdateCount: service.forceUpdateCount, slot }, new Set()),
+    template: { ...template, placement },
+  };
 }

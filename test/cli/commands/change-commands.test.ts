@@ -49,7 +49,7 @@ describe("commands that change the cluster", () => {
 
   test("when `node drain` times out it lists the remaining tasks, and after Ctrl-C the drain continues in the background", async () => {
     const { cli } = await shop();
-    expect(await cli.run("node", "drain", "n1", "--timeout", "5s")).toBe(5);
+    expect(await cli.run("node", "drain", "n1", "--timeout", "5s", "--yes")).toBe(5);
     expect(cli.stderr).toMatch(/drain n1: 3 tasks left: shop_\w+\.1/);
     expect(cli.stderr).toMatch(/davit node activate n1 ends it.*--deadline/);
     const done = cli.run("node", "drain", "n1");

@@ -62,7 +62,7 @@ test("the backups of davit 0.3.0 are a problem until the remedy has added the re
 }, 900_000);
 
 test("backups count again when their host rejoins with its disk", async () => {
-  await davit("node", "rm", "--force", "n2");
+  await davit("node", "rm", "--force", "--yes", "n2");
   expect(await davit("volume", "ls")).toContain("that node was removed");
   await joinNodes(lab, cluster.coordinator, ["n2"]);
   await waitUntil("the backup is found", 180_000, async () => (await volumeProblems()).length === 0);

@@ -126,7 +126,7 @@ test("an update without flags keeps secrets, variables and replicas, and --stick
     ["function", "deploy", "chat.js", "--host", "chat.test", "--dry-run"],
     { cwd },
   );
-  expect(stderr).toContain("loses the secret key in KEY, the variable MARK, 1 of 2 replicas");
+  expect(stderr).toContain("would lose the secret key in KEY, the variable MARK, 1 of 2 replicas");
 });
 
 test.each([
@@ -151,7 +151,7 @@ test("the hint for an update with one variable keeps the other settings, and a r
   await davit("function deploy one.ts --host one.test -e URL=x --data --backup n2:/srv/b --backup-schedule @daily");
   await davit(/run: davit (.*)/.exec(await said("function deploy one.ts -e GREETING=hi"))?.[1] ?? "");
   expect(await answers("one.test", "/")).toEqual(["x hi"]);
-  expect(await said("function deploy one.ts --host one.test --data")).toContain("its backups");
+  expect(await said("function deploy one.ts --host one.test --data --yes")).toContain("its backups");
   expect(await said("rollback one")).toContain("Deploy it with --backup n2:/srv/b");
   expect(await answers("one.test", "/")).toEqual(["x hi"]);
 });

@@ -50,7 +50,13 @@ async function deploy(options: object): Promise<void> {
 }
 
 async function startBalancer(mode: "http" | "tcp"): Promise<void> {
-  await coordinator.must(["ingress", "trust", lab.ip(BALANCER), ...(mode === "tcp" ? ["--proxy-protocol"] : [])]);
+  await coordinator.must([
+    "ingress",
+    "trust",
+    "--yes",
+    lab.ip(BALANCER),
+    ...(mode === "tcp" ? ["--proxy-protocol"] : []),
+  ]);
   const config = [
     `defaults\nmode ${mode}\nretries 0\ntimeout connect 5s\ntimeout client 60s\ntimeout server 60s`,
     "listen stats\nmode http\nbind :81\nstats uri /",

@@ -90,13 +90,16 @@ test("a host of another cluster or version is refused, with the command that app
   expect(old.stderr).toMatch(/no host was changed[^]*runs davit 0\.3\.0.*davit --host ssh:\/\/two upgrade/);
 });
 
-test("a script is warned that its key file is sent, if there is a jump host and no socket for signatures", async () => {
+test("a script sends no key file that it does not name, if there is a jump host and no socket for signatures", async () => {
   const file = "/etc/ssh/sshd_config.d/sockets.conf";
   await lab.on("n1", `echo 'AllowStreamLocalForwarding local' >${file} && systemctl restart ssh`);
   // The user does not exist, so the host stays free for the next tests.
-  const { stderr } = await laptop.davit(["node", "add", "stranger@two", ...FLAGS], NO_AGENT);
+  const add = ["node", "add", "stranger@two", ...FLAGS];
+  const refused = await laptop.davit(add, NO_AGENT);
+  const named = await laptop.davit([...add, "--identity", join(laptop.home, "second")], NO_AGENT);
   await lab.on("n1", `rm ${file} && systemctl restart ssh`);
-  expect(stderr).toMatch(/warning: your private SSH keys are sent.*accepted none/s);
+  expect(refused).toMatchObject({ exitCode: 4, stderr: expect.stringContaining("private SSH keys would be sent") });
+  expect(named.stderr).toContain("accepted none");
 });
 
 test("a host that reports another architecture needs that binary", async () => {

@@ -176,7 +176,7 @@ test("ports 80 and 443 close with the last route, and removing the node restores
   await cluster.coordinator.untilConnected();
   await stack.remove();
   await waitUntil("they are closed", WAIT_MS, async () => !(await lab.on("n1", "iptables -S")).includes("80,443"));
-  await davit("node", "rm", "n1");
+  await davit("node", "rm", "n1", "--yes");
   expect(await lab.on("n1", "iptables -S | grep INPUT")).toBe(`-P INPUT ACCEPT\n${INPUT_RULES}`);
   expect(await lab.on("n1", "find /etc/needrestart /etc/systemd/system -name 'davit*'")).toBe("");
 });

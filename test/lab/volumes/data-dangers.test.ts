@@ -181,7 +181,7 @@ test("a removal takes a sent folder along with its last write, and status names 
   await project.must("davit exec app touch /data/file && davit volume backup left_data --to /srv/left");
   await project.must("davit exec kv redis-cli set key kept");
   await untilUnwritten("left_kv");
-  await project.must("davit node rm n1");
+  await project.must("davit node rm n1 --yes");
   await project.untilHealthy("kv", 1, ["n2"]);
   expect(await project.must("davit exec kv redis-cli get key")).toBe("kept");
   await untilStatus(/left_app.*Add the host again.*davit volume restore/s);
@@ -189,9 +189,9 @@ test("a removal takes a sent folder along with its last write, and status names 
 
 test("the removal of a drained node first names the data that is still there", async () => {
   await deploy("drained", { app: { image: WEB, volumes: ["data:/data"] } });
-  await project.must("davit node drain n2 --detach");
+  await project.must("davit node drain n2 --detach --yes");
   await waitUntil("the task has stopped", WAIT_MS, async () => !(await lab.on("n2", "docker ps")).includes("drained"));
-  expect(await project.must("davit node rm n2 2>&1")).toMatch(
+  expect(await project.must("davit node rm n2 --yes 2>&1")).toMatch(
     /data is there: drained_app \(drained_data\).*removed n2/s,
   );
 });

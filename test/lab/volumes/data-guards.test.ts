@@ -55,8 +55,8 @@ test("the advice for a deleted volume and `volume use` name the other volume tha
   await waitUntil("the advice names both volumes", 120_000, async () =>
     /also\s+takes\s+s_data\s+back/.test((await cluster.coordinator.cli(["status"])).stdout),
   );
-  const { stderr } = await cluster.coordinator.cli(["volume", "use", "s_log", "--node", second]);
-  expect(stderr).toMatch(/^these volumes .*\n +s_log \(used .*\n +s_data \(used /);
+  const { stderr } = await cluster.coordinator.cli(["volume", "use", "s_log", "--node", second, "--yes"]);
+  expect(stderr).toMatch(/^danger: s_data \(used .* would go back/);
   expect(await inDatabase("cat /data/f /log/f")).toMatch(/2\s+2/);
 }, 300_000);
 

@@ -65,7 +65,9 @@ test("a file in a host folder stays in sight over an update, a reboot, a crash, 
   await coordinator.untilConnected();
   await expectFile();
 
-  expect(await coordinator.must(["node", "drain", home])).toContain("still has the folders of files_db, files_web");
+  expect(await coordinator.must(["node", "drain", home, "--yes"])).toContain(
+    "still has the folders of files_db, files_web",
+  );
   await stack.remove();
   await stack.deploy(services, ["--detach"]);
   await stack.untilReason("db", /which is draining/);

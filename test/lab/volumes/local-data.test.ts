@@ -129,7 +129,7 @@ test("a reboot does to each kind of data what the manual says", async () => {
 });
 
 test("a drain does to each kind of data what the manual says", async () => {
-  await shop.must("davit node drain n1");
+  await shop.must("davit node drain n1 --yes");
   await shop.untilHealthy("unwritten", 1, ["n2"]);
   const nodes = await observe((service) => shop.nodeOf(service));
   await shop.must("davit node drain n1 --move-volumes");
@@ -200,7 +200,7 @@ test("a move that would leave an image's volume behind is refused, and works aft
   await save("db", "written", notes);
   const refused = await notes.run(`davit node drain ${node} --move-volumes`);
   expect(refused).toMatchObject(refusal);
-  await notes.must(`davit node drain ${node}`);
+  await notes.must(`davit node drain ${node} --yes`);
   await waitUntil("status names the image's volume", WAIT_MS, async () =>
     (await notes.run("davit status")).stdout.includes("its image's volume /state"),
   );

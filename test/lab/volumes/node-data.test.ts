@@ -37,7 +37,7 @@ test("when a powered-off node with a service's data is force-removed, the host i
   const home = (await stack.tasks("db"))[0]?.node ?? "";
   await cluster.coordinator.must(["service", "exec", "bound_db", "--", "sh", "-c", "echo precious > /data/file"]);
   await lab.run("crash", home);
-  const removed = await cluster.coordinator.cli(["node", "rm", "--force", home]);
+  const removed = await cluster.coordinator.cli(["node", "rm", "--force", "--yes", home]);
   expect(removed.stderr).toContain("the host keeps the data of bound_data (bound_db waits for it)");
   await waitUntil("the wait names the volume", 60_000, async () =>
     (await stack.tasks("db")).some(({ reason }) =>
@@ -99,7 +99,7 @@ test("when a removed host rejoins before davit has cleaned it up, the join does 
   const home = (await stack.tasks("db"))[0]?.node ?? "";
   await coordinator.must(["service", "exec", "early_db", "--", "sh", "-c", "echo precious > /data/file"]);
   await lab.run("crash", home);
-  await coordinator.must(["node", "rm", "--force", home]);
+  await coordinator.must(["node", "rm", "--force", "--yes", home]);
   await coordinator.stop();
   await lab.start(home);
   await lab.run("wait", home);
@@ -117,7 +117,7 @@ test("when a removed host rejoins before davit has cleaned it up, the join does 
 
 test("a clone of a node stays out of the mesh, and `node add` gives it a new identity", async () => {
   const { coordinator } = cluster;
-  await coordinator.must(["node", "rm", "n3"]);
+  await coordinator.must(["node", "rm", "n3", "--yes"]);
   await lab.destroy("n3");
   await lab.run("clone", "n2", "n3");
   await lab.start("n3");

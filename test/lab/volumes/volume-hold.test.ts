@@ -170,7 +170,7 @@ test("a volume stays on hold when the node with its newest data is removed, and 
   const { stack, first, second, inspect } = await restoreBeforePromotion("gone");
   const backup = `${cluster.coordinator.dataDir}.tar.gz`;
   await cluster.coordinator.must(["backup", backup]);
-  await cluster.coordinator.must(["node", "rm", second, "--force"]);
+  await cluster.coordinator.must(["node", "rm", second, "--force", "--yes"]);
   await waitUntil("the hold names the removed host", 120_000, async () => {
     const { hold } = await inspect();
     return hold?.reason.includes(`${second}, which was removed before davit could compare`) === true;

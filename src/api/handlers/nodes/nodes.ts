@@ -5,16 +5,19 @@ import type * as contract from "#contract/nodes/nodes.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { invariant } from "#core/base/invariant.ts";
 import { checkRecordVersion } from "#core/commands/base/change-set.ts";
+import { withDangers } from "#core/commands/base/command.ts";
 import { ifUnchanged } from "#core/commands/base/if-match.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import { requestEdgeUpgrade } from "#core/commands/nodes/edge-upgrades.ts";
 import { openInvitationsOf, revokeInvitation } from "#core/commands/nodes/invitations.ts";
+import { drainDangers, removalDangers } from "#core/commands/nodes/leaving-dangers.ts";
 import { cancelHostCleanup, confirmDead, confirmUnknownHostDead, updateNode } from "#core/commands/nodes/nodes.ts";
 import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
 import type { RemovedNode } from "#core/model/nodes/host-leftovers.ts";
 import type { Node } from "#core/model/records.ts";
 import { type Handlers, mutate, writeAuditEntry } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
+import { dangerView, requireConsent } from "../../server/dangers.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { asDavitError, problemOf } from "../../server/errors.ts";
 import { type EventSink, eventStream } from "../../server/event-stream.ts";
@@ -57,6 +60,13 @@ function nodeRecordHandlers(deps: ApiDependencies) {
       );
       return tasks.map((task) => taskView(world, task)).sort(compareTasks);
     },
+    "GET /v1/nodes/{ref}/dangers": ({ params, query: { remove = false, volumes = false, moved } }) => {
+      const [world, nowMs, node] = [backend.world(), backend.nowMs(), findNode(deps, params.ref)];
+      const dangers = remove
+        ? removalDangers(world, nowMs, node, volumes)
+        : drainDangers(world, nowMs, node, moved?.split(","));
+      return dangers.map((danger) => dangerView(backend, danger));
+    },
     "GET /v1/nodes/{ref}/state": ({ params }) => backend.nodeState(findNode(deps, params.ref).id),
     "POST /v1/nodes/{ref}/check": async ({ params, query }) => {
       const [from, to] = [findNode(deps, params.ref), findNode(deps, query.peer)];
@@ -72,7 +82,11 @@ function nodeRecordHandlers(deps: ApiDependencies) {
         patch.hostKeyFingerprint === undefined
           ? undefined
           : await backend.verifyHostKey(findNode(deps, ref).id, patch.hostKeyFingerprint, patch.address);
-      const command = updateNode({ ref, patch, hostKeys, ifMatch, coordinatorNodeId: backend.ownNodeId() });
+      const update = updateNode({ ref, patch, hostKeys, ifMatch, coordinatorNodeId: backend.ownNodeId() });
+      const command = withDangers(update, (state, { result: node }) => {
+        const before = patch.availability === "drain" ? state.node.get(node.id) : undefined;
+        return before === undefined ? [] : drainDangers({ ...backend.world(), state }, backend.nowMs(), before);
+      });
       return toNodeView(deps, (await mutate(deps, actor, "node.update", command)).result);
     },
     "POST /v1/nodes/{ref}/confirm-dead": async ({ params, actor, ifMatch }) => {
@@ -161,6 +175,7 @@ function hostOperationHandlers(deps: ApiDependencies) {
         check(backend.world().state);
       };
       await checkData();
+      requireConsent(backend, actor, removalDangers(backend.world(), backend.nowMs(), node, volumes));
       return progressStream(deps, actor, async (onProgress, signal) => {
         const viewBeforeRemoval = toNodeView(deps, node);
         await backend.removeNode(node.id, { force, volumes, checkData }, onProgress, signal);

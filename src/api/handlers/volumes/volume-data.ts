@@ -6,10 +6,11 @@ import { DavitError, isNoSpaceError, kindOf, reasonOf } from "#core/base/errors.
 import type { NodeId } from "#core/base/ids.ts";
 import { recordEmptiedVolume } from "#core/commands/backups/backup-results.ts";
 import { checkRecordVersion, type IfMatch } from "#core/commands/base/change-set.ts";
-import { type Command, eventOf, outcomeOf } from "#core/commands/base/command.ts";
+import { type Command, eventOf, outcomeOf, withDangers } from "#core/commands/base/command.ts";
 import { ifUnchanged } from "#core/commands/base/if-match.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import { oldCopiesOnTarget, oldCopyError, withOldCopyDeleted } from "#core/commands/volumes/move-space.ts";
+import { moveDangers } from "#core/commands/volumes/switch-dangers.ts";
 import {
   resolveDataSource,
   type ImportInput,
@@ -66,7 +67,10 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
       requireStackAccess(deps, actor, "volume.move", stack);
       const command = await prepareMoveCommand({ deps, actor }, name, body, (unsuitableNodes) => {
         const move = moveVolume({ ref: id, node: body.node, unsuitableNodes, worldOf: createWorldBuilder(backend) });
-        return ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), move);
+        const checked = withDangers(move, (state, { changes }) =>
+          startedTransfers(changes).flatMap((transfer) => moveDangers(state, transfer)),
+        );
+        return ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), checked);
       });
       if (query.dryRun === true) {
         for (const transfer of backend.dryRun(withTransfersAsResult(command)))

@@ -4,11 +4,13 @@
 import type * as contract from "#contract/volumes/volumes.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { IfMatch } from "#core/commands/base/change-set.ts";
+import { withDangers } from "#core/commands/base/command.ts";
 import { ifUnchanged } from "#core/commands/base/if-match.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import { cancelWaitingDeletions, waitingDeletionsOf } from "#core/commands/volumes/delayed-deletions.ts";
 import { planEmptyStart } from "#core/commands/volumes/empty-start.ts";
 import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
+import { unmetConstraintDangers } from "#core/commands/volumes/switch-dangers.ts";
 import { nodeWithStaleData, useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
 import { importVolume, resolveImportTarget } from "#core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
@@ -22,6 +24,7 @@ import { lostReplicaVolumes } from "#core/volume-history/reconcile-inventories.t
 import { volumesToSwitch } from "#core/volumes/volume-groups.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
+import { planOf } from "../../server/dangers.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { switchesWithField, volumeView } from "../../views/volumes/volume-views.ts";
 
@@ -44,19 +47,26 @@ export function recoveryHandlers(deps: ApiDependencies) {
         relatedVolumes,
         isConnected: (other) => presence.get(other) === "ready",
       });
-      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), forget);
+      const checked = withDangers(forget, (state) =>
+        targetNode ? unmetConstraintDangers(state, volume, targetNode) : [],
+      );
+      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), checked);
       const { result } = await mutate(deps, actor, "volume.forget", command);
       if (node === undefined) await replaceStaleDataWithEmpty(deps, actor, result);
       return volumeView(backend.world().state, result);
     },
     "POST /v1/volumes/{ref}/use": useHandler(deps, find),
-    "POST /v1/volumes/{ref}/promote": async ({ params, actor, ifMatch }) => {
+    "POST /v1/volumes/{ref}/promote": async ({ params, query, actor, ifMatch }) => {
       const volume = find(params.ref);
       const { id, name, stack } = volume;
       requireStackAccess(deps, actor, "volume.promote", stack);
       const isPrimaryGone = await checkIfPrimaryDataIsGone(deps, volume);
       const promote = promoteVolumeReplica(id, worldOf, isPrimaryGone);
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), promote);
+      if (query.dryRun === true) {
+        const { dangers } = planOf(backend, command);
+        return { ...volumeView(backend.world().state, volume), ...(dangers && { dangers }) };
+      }
       const { result } = await mutate(deps, actor, "volume.promote", command);
       return volumeView(backend.world().state, result);
     },

@@ -6,7 +6,8 @@ import { formatBytes } from "#core/base/format-bytes.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { quoteWord } from "#core/base/shell-word.ts";
 import { DEFAULT_SCHEDULE } from "#core/model/cluster/cluster-backup.ts";
-import { askConfirmation, type CliContext, printInfo, printJson, printResult } from "../../base/context.ts";
+import { Consent } from "../../base/consent.ts";
+import { type CliContext, printInfo, printJson, printResult } from "../../base/context.ts";
 import { waitForOperation } from "../../base/poll.ts";
 import { toSingleLine } from "../../base/sanitize.ts";
 import { ProgressLine } from "../../operations/volumes/progress-line.ts";
@@ -50,7 +51,6 @@ export async function backUpCluster(context: CliContext, flags: ClusterBackupFla
   }
   if (changesSetting(flags)) {
     const view = await changeSetting(context, flags, before);
-    if (view === undefined) return printInfo(context, "nothing was changed");
     if (flags.to === undefined)
       return flags.json
         ? printJson(context, view)
@@ -59,12 +59,11 @@ export async function backUpCluster(context: CliContext, flags: ClusterBackupFla
   await runNow(context, flags);
 }
 
-/** Returns undefined if the user declines. */
 async function changeSetting(
   context: CliContext,
   { to, keyFile, include, exclude, schedule, yes, json }: ClusterBackupFlags,
   before: ClusterBackupView,
-): Promise<ClusterBackupView | undefined> {
+): Promise<ClusterBackupView> {
   const client = await context.client();
   const login = await readRepositoryLogin(context, to ?? (keyFile && before.repository), keyFile);
   const body: ClusterBackupChange = {
@@ -78,12 +77,7 @@ async function changeSetting(
   const preview = await client("POST /v1/cluster-backup/preview", { body });
   (json ? printInfo : printResult)(context, renderPreview(preview));
   const when = preview.cron === DEFAULT_SCHEDULE.cron ? "every night at 03:00 UTC" : `at '${preview.cron}' in UTC`;
-  if (
-    to !== undefined &&
-    !yes &&
-    !(await askConfirmation(context, `Back up now, and ${when}?`, "check the list, then add --yes"))
-  )
-    return undefined;
+  if (to !== undefined) await new Consent(context, { yes }).approve(`Back up now, and ${when}?`);
   if ((to ?? login) !== undefined) printInfo(context, `opening ${preview.repository} …`);
   return await client("PATCH /v1/cluster-backup", { body });
 }

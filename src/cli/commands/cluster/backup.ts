@@ -4,8 +4,9 @@
 import { statSync } from "node:fs";
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "#core/base/errors.ts";
+import { type Danger, DavitError } from "#core/base/errors.ts";
 import type { BackupManifest } from "#core/model/cluster/backup.ts";
+import { Consent, YES_FLAG } from "../../base/consent.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag, repeatableFlag, stringFlag } from "../../base/flags.ts";
 import { KEY_FILE_FLAG } from "../../operations/volumes/repository-login.ts";
@@ -41,7 +42,7 @@ export const backup = buildCommand<ClusterBackupFlags, [string?], CliContext>({
       schedule: stringFlag("CRON", "when to back up, in UTC (default: 0 3 * * *)"),
       off: booleanFlag("end the backups; the repository keeps those that it has"),
       force: booleanFlag("replace FILE; or go on after another cluster's backups, and accept that data has shrunk"),
-      yes: booleanFlag("do not ask"),
+      yes: YES_FLAG,
       json: JSON_FLAG,
     },
     aliases: { y: "yes" },
@@ -60,6 +61,7 @@ async function runBackup(this: CliContext, flags: ClusterBackupFlags, file?: str
   if (file === "-") return await writeBackupToStdout(this);
   const path = resolve(this.cwd, file);
   if (!force) throwIfExists(path);
+  await new Consent(this, flags).require(fileNameDangers(file));
   const bytes = await (await this.client()).backup();
   const manifest = await verifyBackup(bytes);
   saveFile(path, bytes, force);
@@ -71,6 +73,14 @@ async function runBackup(this: CliContext, flags: ClusterBackupFlags, file?: str
     this,
     `note: the file ${file} has the keys to the cluster, and none of its data. To back up the data, run davit backup without a file`,
   );
+}
+
+/** A plain word, as in `davit backup now` or `davit backup shop`, is hardly meant as a file. */
+function fileNameDangers(file: string): readonly Danger[] {
+  if (/[./]/.test(file)) return [];
+  const message = `this would write the keys to the cluster into a file named ${file}, and back up no data`;
+  const hint = `to back up the data, run davit backup without an argument. To write that file, name it ./${file}`;
+  return [{ kind: "keys_instead_of_data", subject: file, message, hint }];
 }
 
 async function writeBackupToStdout(context: CliContext): Promise<void> {

@@ -6,9 +6,9 @@ import type { RebalanceView } from "#contract/services/tasks.ts";
 import { parseDurationMs } from "#core/base/duration.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import packageJson from "../../../../package.json" with { type: "json" };
+import { Consent, YES_FLAG } from "../../base/consent.ts";
 import {
   type CliContext,
-  askConfirmation,
   JSON_FLAG,
   printTargetCluster,
   printInfo,
@@ -56,7 +56,7 @@ export const rebalance = buildCommand<RebalanceFlags, [], CliContext>({
   parameters: {
     flags: {
       dryRun: booleanFlag("show the plan, change nothing"),
-      yes: booleanFlag("do not ask for confirmation"),
+      yes: YES_FLAG,
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
       json: JSON_FLAG,
@@ -73,21 +73,13 @@ async function runRebalance(this: CliContext, flags: RebalanceFlags): Promise<vo
   if (flags.dryRun && flags.json) return printJson(this, plan);
   if (!flags.json) printResult(this, renderPlan(plan, tableWidth(this)));
   if (flags.dryRun || plan.moves.length === 0) return flags.json ? printJson(this, plan) : undefined;
-  if (!flags.yes && !(await confirmMoves(this))) return printInfo(this, "nothing was moved");
+  await new Consent(this, flags).approve("Move them?");
   const result = await client("POST /v1/rebalance", {
     body: { moves: plan.moves.map(({ taskId, nodeId }) => ({ taskId, nodeId })) },
   });
   if (flags.json) printJson(this, result);
   const services = new Map(result.moves.map((move) => [move.serviceId, { id: move.serviceId, name: move.service }]));
   await waitUnlessDetached(this, [...services.values()], { ...flags, waitMonitor: false });
-}
-
-async function confirmMoves(context: CliContext): Promise<boolean> {
-  return await askConfirmation(
-    context,
-    "Move them?",
-    "review the plan with --dry-run, then run the command again with --yes",
-  );
 }
 
 function renderPlan({ moves, stays: unmovedServices }: RebalanceView, width?: number): string {

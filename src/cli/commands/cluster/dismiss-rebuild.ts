@@ -2,34 +2,27 @@
 // it ends a rehearsal.
 
 import type { RebuildView } from "#contract/cluster/backups.ts";
-import { DavitError } from "#core/base/errors.ts";
 import { describeItem, itemsToGiveUp } from "#core/facts/cluster/rebuild.ts";
-import { askConfirmation, type CliContext, printInfo, printResult } from "../../base/context.ts";
+import { Consent } from "../../base/consent.ts";
+import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 
 export async function dismissRebuild(
   context: CliContext,
   { isRehearsal, items }: RebuildView,
   yes: boolean,
 ): Promise<void> {
-  const confirm = async (effect: string, question: string): Promise<void> => {
-    if (yes) return;
-    printInfo(context, effect);
-    if (!(await askConfirmation(context, question, "if that is right, add --yes")))
-      throw new DavitError("conflict", "nothing was changed");
-  };
+  const consent = new Consent(context, { yes });
   const givenUp = itemsToGiveUp(items);
   const saved = givenUp.filter(({ state, reason }) => state !== "left_out" && reason !== undefined).map(describeItem);
   const endsRehearsal = isRehearsal === true && givenUp.length === 0;
-  if (saved.length > 0)
-    await confirm(
-      `The backup has ${saved.join(", ")}, which davit then no longer restores.`,
-      "Go on without that backup?",
-    );
-  if (endsRehearsal)
-    await confirm(
-      "This ends the rehearsal: this cluster then replaces the old one, whose hosts must be off.",
-      "Are the old hosts off?",
-    );
+  if (saved.length > 0) {
+    printInfo(context, `The backup has ${saved.join(", ")}, which davit then no longer restores.`);
+    await consent.approve("Go on without that backup?");
+  }
+  if (endsRehearsal) {
+    printInfo(context, "This ends the rehearsal: this cluster then replaces the old one, whose hosts must be off.");
+    await consent.approve("Are the old hosts off?");
+  }
   const { unresolved } = await (await context.client())("DELETE /v1/restore-warnings");
   for (const title of unresolved) printResult(context, `davit no longer waits for ${title}`);
   if (endsRehearsal) printResult(context, "the rehearsal has ended: backups, certificates and notifications are on");

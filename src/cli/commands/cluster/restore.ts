@@ -9,6 +9,7 @@ import { parseBytes } from "#compose/values/values.ts";
 import { DavitError, type ErrorCode, ignoreNotFound, reasonOf } from "#core/base/errors.ts";
 import { parseStateBackupName } from "#core/model/cluster/state-backup.ts";
 import type { UnpackedBackup } from "#ports/restorer.ts";
+import { YES_FLAG } from "../../base/consent.ts";
 import { type CliContext, printInfo, printResult, printVerbatim } from "../../base/context.ts";
 import { booleanFlag, parsedFlag, stringFlag } from "../../base/flags.ts";
 import { connectTo, withSshHint } from "../../connection/connect.ts";
@@ -75,7 +76,7 @@ export const restore = buildCommand<Flags, [string?], CliContext>({
       dataDir: stringFlag("DIR", "data directory (default: the service's directory, or else the default of davit up)"),
       maxSize: parsedFlag("SIZE", parseSize, "refuse a backup that unpacks to more than this (default: 1GB)"),
       force: booleanFlag("replace newer data, and take over the nodes from a running coordinator"),
-      yes: booleanFlag("do not ask for confirmation"),
+      yes: YES_FLAG,
       dismiss: booleanFlag(
         "restore nothing: end the warnings that davit status shows since the last restore, or end a rehearsal",
       ),
@@ -101,11 +102,10 @@ async function runRestore(this: CliContext, flags: Flags, file?: string): Promis
     // Without a terminal, such as in a container, `davit up` restores without asking. This is safe because it does not
     // replace newer data.
     const skipConfirmation = flags.yes || (flags.isForUp && !this.canPrompt);
-    const isRestored = await restoreData(this, request, skipConfirmation).catch(
+    await restoreData(this, request, skipConfirmation).catch(
       treatErrorsAsSuccess(this, flags.isForUp ? IGNORED_CODES_FOR_UP : []),
     );
-    if (isRestored && !flags.isForUp) printStartCommand(this, dataDir, backup);
-    if (!isRestored && flags.isForUp) throw new DavitError("conflict", "the coordinator was not started");
+    if (!flags.isForUp) printStartCommand(this, dataDir, backup);
     return;
   }
   const wasActive = isServiceActive();
@@ -113,12 +113,12 @@ async function runRestore(this: CliContext, flags: Flags, file?: string): Promis
   if (wasActive) systemctl("stop", UNIT_NAME);
   let isRestored = false;
   try {
-    isRestored = await restoreData(this, request, flags.yes).catch(treatErrorsAsSuccess(this, ALREADY_RESTORED_CODES));
-    if (isRestored && backup !== undefined) restoreServiceOptions(this, systemdService, backup);
+    await restoreData(this, request, flags.yes).catch(treatErrorsAsSuccess(this, ALREADY_RESTORED_CODES));
+    isRestored = true;
+    if (backup !== undefined) restoreServiceOptions(this, systemdService, backup);
   } finally {
     if (wasActive || isRestored) startService();
   }
-  if (!isRestored) return;
   await waitUntilReady(this, dataDir);
   printResult(this, "the coordinator is running with this state; davit status shows what it lacks");
 }
@@ -168,11 +168,10 @@ async function dismissWarnings(
  * Returns an error handler that treats the given codes as success. An earlier restore may have been interrupted after
  * it wrote the data, but before it started the service.
  */
-function treatErrorsAsSuccess(context: CliContext, codes: readonly ErrorCode[]): (error: unknown) => boolean {
+function treatErrorsAsSuccess(context: CliContext, codes: readonly ErrorCode[]): (error: unknown) => void {
   return (error) => {
     if (!(error instanceof DavitError) || !codes.includes(error.code)) throw error;
     printInfo(context, error.message);
-    return true;
   };
 }
 

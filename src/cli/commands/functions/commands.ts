@@ -66,12 +66,11 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
     const sourcePath = isFolder(path) ? join(path, "index.ts") : path;
     const name = resolveFunctionName(sourcePath, flags.name);
     const { projectRootOf } = await import("#function-build/files.ts");
-    const { confirmLosses, loadUpdate } = await import("./update.ts");
+    const { loadUpdate, lossDangers } = await import("./update.ts");
     const root = isFolder(path) ? path : projectRootOf(path);
     const project = identifyProject(root);
     const update = await loadUpdate(this, { name, path, flags, root, project });
-    const { loaded, keepsSettings } = update;
-    const hint = update.hintOf?.(false);
+    const { loaded, keepsSettings, hint } = update;
     await checkSafeToDeploy(this, name, keepsSettings ? undefined : flags, loaded.stack, hint);
     const deployment = {
       stack: loaded.stack,
@@ -79,10 +78,8 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
       functionName: name,
       isNamedAfterFolder: flags.name === undefined,
     };
-    const dangers = await findProjectDangers(this, deployment, {});
+    const dangers = [...(await findProjectDangers(this, deployment, {})), ...lossDangers(name, update)];
     if (!keepsSettings) await checkKeepsData(this, { name, path, flags }, hint);
-    if (!(await confirmLosses({ ...this, canPrompt: this.canPrompt && !flags.yes }, name, update, flags.dryRun)))
-      return;
     await deployStack(this, { ...loaded, directory: dirname(sourcePath), project, dangers }, flags);
     if (!flags.dryRun && !flags.json && !this.process.exitCode) await printAddresses(this, name, flags);
   },

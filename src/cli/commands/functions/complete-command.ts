@@ -25,8 +25,7 @@ type PartialUpdate = {
 
 const MIB = 1024 * 1024;
 
-/** `isApplied` means that the update goes ahead, so that its own variables are deployed when the command is run. */
-export function completeCommand(update: PartialUpdate, isApplied: boolean): string {
+export function completeCommand(update: PartialUpdate): string {
   const { deployed, given, path, root, cwd, cluster } = update;
   const { ingress = [], template } = deployed.service;
   const present = flagsOf(deployed, root);
@@ -43,7 +42,7 @@ export function completeCommand(update: PartialUpdate, isApplied: boolean): stri
     ...Object.fromEntries(Object.entries<unknown>(given).filter(([, value]) => value !== undefined)),
     host: [...hosts, ...(given.host ?? [])],
     network: [...(present.network ?? []), ...(given.network ?? [])],
-    ...variableFlags(update, present, isApplied),
+    ...variableFlags(update, present),
   };
   const target = cluster.name === undefined ? ["--host", cluster.host ?? ""] : ["--context", cluster.name];
   const words = ["davit", ...(isNamedOrRemote(cluster) ? target : []), "function", "deploy", local(path)];
@@ -60,7 +59,7 @@ export function formatFlags(flags: FlagValues): string {
     .join(" ");
 }
 
-function variableFlags({ given, next }: PartialUpdate, present: FunctionFlags, isApplied: boolean): FlagValues {
+function variableFlags({ given, next }: PartialUpdate, present: FunctionFlags): FlagValues {
   const nameOf = (entry: string): string => entry.replace(/=.*/s, "");
   const { env } = next.template.container;
   const { env: givenEnv = [], secret: givenSecrets = [], keepEnv = [] } = given;
@@ -71,7 +70,7 @@ function variableFlags({ given, next }: PartialUpdate, present: FunctionFlags, i
     .filter((entry) => entry !== `${nameOf(entry)}=${env[nameOf(entry)]}`)
     // --data sets this variable.
     .filter((entry) => present.data !== true || entry !== `DATA_DIR=${DATA_FOLDER}`);
-  const hidden = givenEnv.filter((entry) => entry.includes("=") && (isApplied || present.env?.includes(entry)));
+  const hidden = givenEnv.filter((entry) => entry.includes("=") && present.env?.includes(entry));
   return {
     env: givenEnv.filter((entry) => !hidden.includes(entry)),
     keepEnv: [...keepEnv, ...lost, ...hidden].map(nameOf),

@@ -9,6 +9,7 @@ import type { IngressSpec } from "#core/model/network/ingress.ts";
 import { deployedMode } from "#core/model/scale.ts";
 import type { Labels, ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import { formatFlags } from "./complete-command.ts";
+import type { FunctionFlags } from "./flags.ts";
 import { type DeployedFunction, RUNTIME_PREFIX } from "./settings.ts";
 
 /** The Compose keys of a route's options, where they are not the field's name in snake case. */
@@ -20,17 +21,29 @@ const KEY_BY_FIELD: Readonly<Record<string, string>> = {
   redirectTo: "the redirect",
 };
 
-export function findLosses({ service, job, backup }: DeployedFunction, stack: StackSpec): readonly string[] {
+/** A setting is no loss if one of the `given` flags takes its place. */
+export function findLosses(
+  { service, job, backup }: DeployedFunction,
+  stack: StackSpec,
+  given: FunctionFlags,
+): readonly string[] {
   const [next] = stack.services;
   if (next === undefined) return [];
-  const kept = new Set(namedSettings(next));
+  const namesScale = (given.replicas ?? given.max) !== undefined || given.data === true;
+  const kept = new Set([
+    ...namedSettings(next),
+    ...(namesScale ? ["--max"] : []),
+    ...(given.publish === undefined ? [] : portNames(service).slice(0, 1)),
+  ]);
   const { had, has } = replicaCounts(service, next);
   const [hadBytes = 0, hasBytes = 0] = [service, next].map(({ template }) => template.resources.limits.memoryBytes);
   const hasBackups = stack.volumes.some((volume) => volume.backup !== undefined);
   return [
     ...lostVariables(service, next),
-    ...(has < had ? [`${had - has} of ${had} replicas`] : []),
-    ...(hasBytes < hadBytes ? [`${formatBytes(hadBytes - hasBytes)} of its memory limit`] : []),
+    ...(has < had && !namesScale ? [`${had - has} of ${had} replicas`] : []),
+    ...(hasBytes < hadBytes && given.memory === undefined
+      ? [`${formatBytes(hadBytes - hasBytes)} of its memory limit`]
+      : []),
     ...(backup?.repository !== undefined && !hasBackups ? ["its backups"] : []),
     ...(job !== undefined && stack.services.every((spec) => spec.job === undefined) ? ["its schedule"] : []),
     ...(service.ingress ?? []).flatMap((route) => lossOfRoute(route, next)),
@@ -111,7 +124,8 @@ function optionsOf(route: IngressSpec): readonly string[] {
 }
 
 /** Names the settings that a function either has or lacks. */
-function namedSettings({ stack, template, scale, autoscale, reach }: ServiceSpec): readonly string[] {
+function namedSettings(spec: ServiceSpec): readonly string[] {
+  const { stack, template, scale, autoscale, reach } = spec;
   const { env, mounts } = template.container;
   const values = {
     "--idle": scale,
@@ -126,9 +140,13 @@ function namedSettings({ stack, template, scale, autoscale, reach }: ServiceSpec
     "its placement constraints": template.placement.constraints.length,
   };
   return [
-    ...template.ports.map(({ published }) => `the port ${published.from}`),
+    ...portNames(spec),
     ...template.networks.flatMap(({ network }) => (network === `${stack}_default` ? [] : `the network ${network}`)),
     ...mounts.flatMap((mount) => (mount.kind === "volume" ? `the volume ${mount.volume}` : [])),
     ...Object.entries(values).flatMap(([name, value]) => (value === undefined || value === 0 ? [] : name)),
   ];
+}
+
+function portNames({ template }: ServiceSpec): readonly string[] {
+  return template.ports.map(({ published }) => `the port ${published.from}`);
 }

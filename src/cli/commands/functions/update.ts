@@ -5,7 +5,7 @@ import { accessSync, constants, existsSync, readdirSync, readFileSync, statSync 
 import { resolve } from "node:path";
 import { parseEnvFile } from "#compose/tree/env-file.ts";
 import type { StackProject } from "#contract/services/service-spec.ts";
-import { DavitError } from "#core/base/errors.ts";
+import { type Danger, DavitError } from "#core/base/errors.ts";
 import { relationOf } from "#core/facts/stacks/stack-projects.ts";
 import { FILE_VARIABLES, FILES_FOLDER, functionHas } from "#core/model/functions/function-files.ts";
 import {
@@ -17,8 +17,7 @@ import {
 import type { ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import { folderContains, isPrivateName } from "#function-build/files-rules.ts";
 import { isFolder, readProject } from "#function-build/project.ts";
-import { askYesNo, type CliContext, printInfo } from "../../base/context.ts";
-import { EXIT } from "../../base/exit-codes.ts";
+import { type CliContext, printInfo } from "../../base/context.ts";
 import { sanitize } from "../../base/sanitize.ts";
 import { omissionMarkOf } from "../../operations/load/function-forms.ts";
 import { findRecordedProject } from "../../operations/project/other-project.ts";
@@ -35,8 +34,8 @@ type Update = {
   readonly loaded: Awaited<ReturnType<typeof loadForDeployment>>;
   readonly keepsSettings: boolean;
   readonly losses: readonly string[];
-  /** Set if flags replace the settings of a deployed function. `isApplied` means that the update goes ahead. */
-  readonly hintOf?: (isApplied: boolean) => string;
+  /** Set if flags replace the settings of a deployed function. */
+  readonly hint?: string;
 };
 
 /** These flags say what to deploy, and are no settings. */
@@ -79,30 +78,19 @@ function describeLosses(
   { path, root, flags }: UpdateSource,
   deployed: DeployedFunction,
   stack: StackSpec,
-): Pick<Update, "losses" | "hintOf"> {
+): Pick<Update, "losses" | "hint"> {
   const next = stack.services[0] ?? deployed.service;
   const update = { deployed, next, given: flags, path, root, cwd, cluster: cluster.current };
   return {
-    losses: findLosses(deployed, stack),
-    hintOf: (isApplied) =>
-      `flags replace all settings. To keep the other flags, run: ${sanitize(completeCommand(update, isApplied))}`,
+    losses: findLosses(deployed, stack, flags),
+    hint: `flags replace all settings. To keep the other flags, run: ${sanitize(completeCommand(update))}`,
   };
 }
 
-/** Returns false if the user declines. Without a terminal it only warns, because scripts have always done this. */
-export async function confirmLosses(
-  context: CliContext,
-  name: string,
-  { losses, hintOf }: Update,
-  isDryRun: boolean,
-): Promise<boolean> {
-  if (losses.length === 0 || hintOf === undefined) return true;
-  const hint = hintOf(!isDryRun && !context.canPrompt);
-  printInfo(context, `warning: ${name} loses ${sanitize(losses.join(", "))}\nhint: ${hint}`);
-  if (isDryRun || !context.canPrompt || (await askYesNo(context, "Deploy anyway?"))) return true;
-  printInfo(context, "nothing was changed");
-  context.process.exitCode = EXIT.failed;
-  return false;
+export function lossDangers(name: string, { losses, hint }: Update): readonly Danger[] {
+  if (losses.length === 0 || hint === undefined) return [];
+  const message = `${name} would lose ${sanitize(losses.join(", "))}`;
+  return [{ kind: "settings_dropped", subject: name, message, hint }];
 }
 
 function hasSettings(flags: FunctionFlags): boolean {

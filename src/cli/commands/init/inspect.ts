@@ -22,7 +22,7 @@ import { type CliContext, printInfo } from "../../base/context.ts";
 import { poll } from "../../base/poll.ts";
 import { findRemoteSocket } from "../../connection/remote-socket.ts";
 import { DATA_DIR, OPTIONS_FILE, parseServiceOptions } from "../../operations/install/unit.ts";
-import { confirmHostKeys } from "../../operations/nodes/host-keys.ts";
+import { askToTrustHostKeys } from "../../operations/nodes/host-keys.ts";
 import type { JoinPrompts } from "../../operations/nodes/join-prompts.ts";
 import { readStandby } from "../../operations/standby/settle.ts";
 import type { FoundCluster, Host, KeyToSave } from "./plan.ts";
@@ -115,7 +115,7 @@ async function becomeRoot(
   let root = await openRootShell(connection, undefined);
   if (root.problems[0]?.kind === "sudo_password_needed") {
     const isTrusted = newKeys.length === 0 || acceptsHostKeys;
-    if (!isTrusted && !(context.canPrompt && (await prompts.runExclusive(() => confirmHostKeys(context, newKeys)))))
+    if (!isTrusted && !(context.canPrompt && (await prompts.runExclusive(() => askToTrustHostKeys(context, newKeys)))))
       throw new DavitError(
         "ssh_failed",
         "sudo needs a password, which davit sends only after you accept the host key",

@@ -7,7 +7,8 @@ import { ingressChoiceOf } from "#core/model/nodes/ingress-label.ts";
 import { resolveOptionsOf, type SshFiles } from "#ssh/config/resolve.ts";
 import { udpPortOf } from "#ssh/preflight/network-plan.ts";
 import packageJson from "../../../../package.json" with { type: "json" };
-import { askConfirmation, type CliContext, printInfo, printResult } from "../../base/context.ts";
+import { Consent } from "../../base/consent.ts";
+import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { isDetached } from "../../base/poll.ts";
 import { sanitize } from "../../base/sanitize.ts";
 import { ClusterSelection } from "../../connection/cluster-selection.ts";
@@ -77,7 +78,7 @@ export async function initCluster(context: CliContext, flags: InitFlags, targets
   if (flags.dryRun && source !== undefined)
     printInfo(context, "The backup was not read, because the first host needs restic for that.");
   if (flags.dryRun) return;
-  await confirm(context, flags, plan);
+  await getConsent(context, flags, plan);
 
   const { hosts, primary, newStandby } = plan;
   const sshFiles = sshFilesOf(context, flags);
@@ -197,14 +198,16 @@ function checkPaths(context: CliContext, plan: Plan<OpenHost>, request: InitRequ
   return chooseAddresses<OpenHost>(plan, udpPortOf(meshOf(plan, request)), HOST_PROBES);
 }
 
-async function confirm(context: CliContext, { yes, acceptHostKey }: InitFlags, plan: Plan): Promise<void> {
+/** One question covers the plan and new host keys. --yes does not accept keys. */
+async function getConsent(context: CliContext, { yes, acceptHostKey }: InitFlags, plan: Plan): Promise<void> {
   const asksForKeys = !acceptHostKey && newKeysOf(plan).length > 0;
   const asksForPlan = !yes && (plan.joining.length > 0 || plan.addresses.size > 0 || plan.newStandby !== undefined);
-  if (!asksForKeys && !asksForPlan) return;
-  const question = asksForKeys ? "Accept these host keys, and continue?" : "Continue?";
-  const hint = `check the plan, then add${asksForPlan ? " --yes" : ""}${asksForKeys ? " --accept-host-key" : ""}`;
-  if (!(await askConfirmation(context, question, hint)))
-    throw new DavitError("conflict", "nothing was changed: you did not agree to the plan");
+  if (asksForKeys && !context.canPrompt)
+    throw new DavitError("conflict", "nothing was changed: there is no terminal to accept the host keys in", {
+      hint: `check the plan, then add${asksForPlan ? " --yes" : ""} --accept-host-key`,
+    });
+  if (asksForKeys || asksForPlan)
+    await new Consent(context, {}).approve(asksForKeys ? "Accept these host keys, and continue?" : "Continue?");
 }
 
 async function printSummary(

@@ -2,10 +2,11 @@
 // logs, and set the trusted load balancers.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "#core/base/errors.ts";
+import { type Danger, DavitError } from "#core/base/errors.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
 import type { TrustedProxies } from "#core/model/network/ingress.ts";
 import type { TrafficStats } from "#core/model/network/traffic-stats.ts";
+import { Consent, YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { completeServiceNames, optionalRefArgument } from "../../base/refs.ts";
@@ -151,7 +152,7 @@ The nodes keep the lines in their systemd journals (unit davit-ingress).`,
   },
 });
 
-type TrustFlags = { readonly proxyProtocol: boolean; readonly none: boolean; readonly json: boolean };
+type TrustFlags = YesFlag & { readonly proxyProtocol: boolean; readonly none: boolean; readonly json: boolean };
 
 const ingressTrust = buildCommand<TrustFlags, string[], CliContext>({
   docs: {
@@ -169,10 +170,12 @@ Let the balancer check /.davit/health on port 80.`,
     flags: {
       proxyProtocol: booleanFlag("they must send the PROXY protocol instead, also in checks"),
       none: booleanFlag("empty the list"),
+      yes: YES_FLAG,
       json: JSON_FLAG,
     },
+    aliases: { y: "yes" },
   },
-  async func({ proxyProtocol, none, json }, ...addresses) {
+  async func({ proxyProtocol, none, yes, json }, ...addresses) {
     const isSetting = addresses.length > 0 || proxyProtocol;
     if (none && isSetting)
       throw new DavitError("invalid_input", "--none takes no addresses and no --proxy-protocol", {
@@ -180,9 +183,10 @@ Let the balancer check /.davit/health on port 80.`,
       });
     const client = await this.client();
     const before = await client("GET /v1/ingress/trust");
+    if (addresses.length > 0)
+      await new Consent(this, { yes }).require(lostTrustDangers(before, { addresses, proxyProtocol }));
     const trust =
       none || isSetting ? await client("PUT /v1/ingress/trust", { body: { addresses, proxyProtocol } }) : before;
-    if (isSetting) warnOfLostTrust(this, before, trust);
     if (trust.laggingNodes !== undefined)
       throw new DavitError(
         "unavailable",
@@ -196,20 +200,21 @@ Let the balancer check /.davit/health on port 80.`,
   },
 });
 
-function warnOfLostTrust(context: CliContext, before: TrustedProxies, after: TrustedProxies): void {
+function lostTrustDangers(before: TrustedProxies, after: TrustedProxies): readonly Danger[] {
   const dropped = before.addresses.filter((address) => !after.addresses.includes(address));
   const losses = [
-    ...(dropped.length > 0 ? [`trusts ${dropped.join(", ")}`] : []),
-    ...(before.proxyProtocol && !after.proxyProtocol ? ["accepts the PROXY protocol"] : []),
+    ...(dropped.length > 0 ? [`trust ${dropped.join(", ")}`] : []),
+    ...(before.proxyProtocol && !after.proxyProtocol ? ["accept the PROXY protocol"] : []),
   ];
-  if (losses.length === 0) return;
+  if (losses.length === 0) return [];
   const words = [
     ...dropped,
     ...after.addresses,
     ...(before.proxyProtocol || after.proxyProtocol ? ["--proxy-protocol"] : []),
   ];
-  printInfo(context, `warning: the ingress no longer ${losses.join(", and no longer ")}`);
-  printInfo(context, `hint: the command replaces the list. To add to it, run davit ingress trust ${words.join(" ")}`);
+  const message = `the ingress would no longer ${losses.join(", and no longer ")}`;
+  const hint = `the command replaces the list. To add to it, run davit ingress trust ${words.join(" ")}`;
+  return [{ kind: "settings_dropped", subject: "ingress", message, hint }];
 }
 
 export const INGRESS_COMMANDS: Commands = { ls: ingressLs, stats: ingressStats, log: ingressLog, trust: ingressTrust };

@@ -235,13 +235,17 @@ const nodeActivate = buildCommand<Record<never, never>, [string], CliContext>({
  * davit node confirm-dead: the user confirms that the host is off. Its tasks are replaced immediately, and the node no
  * longer counts as an unresponsive node that may return.
  */
-const nodeConfirmDead = buildCommand<Record<never, never>, [string], CliContext>({
+const nodeConfirmDead = buildCommand<{ readonly yes: boolean }, [string], CliContext>({
   docs: {
     brief: "confirm that an unreachable node is off, so that its tasks start on other nodes now",
     fullDescription:
       "Confirm that an unreachable node is off, so that its tasks start on other nodes now. Make sure that the host is off: otherwise its tasks run twice, also those with on_lease_lost: stop.",
   },
-  parameters: { positional: NODE_REF, flags: {} },
+  parameters: {
+    positional: NODE_REF,
+    flags: { yes: booleanFlag("no effect: the command is the confirmation") },
+    aliases: { y: "yes" },
+  },
   async func(_flags, ref) {
     const client = await this.client();
     try {

@@ -1,33 +1,26 @@
-// Defines `davit node drain`, which moves a node's tasks to other nodes and waits until the node is empty. A bound
-// volume is one whose data is only on the node, so that its service cannot run elsewhere. Idle data means the unused
-// volumes and the backups on the node.
+// Defines `davit node drain`, which moves a node's tasks to other nodes and waits until the node is empty. Idle
+// data means the unused volumes and the backups on the node.
 
 import { buildCommand } from "@stricli/core";
+import { listIfSupported } from "#client/client.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
-import { DavitError } from "#core/base/errors.ts";
-import { askYesNo, type CliContext, printInfo, printResult } from "../../base/context.ts";
+import { type Danger, DavitError } from "#core/base/errors.ts";
+import { Consent, YES_FLAG } from "../../base/consent.ts";
+import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { parseDuration } from "../../base/durations.ts";
 import { booleanFlag, parsedFlag } from "../../base/flags.ts";
 import { waitForOperation } from "../../base/poll.ts";
 import { NODE_REF } from "../../base/refs.ts";
 import {
-  type BoundVolume,
-  findBoundVolumes,
   findIdleData,
   findServicesWithFolders,
   findVolumesOnlyOnNode,
-  formatBoundVolumes,
   namesOf,
   printAffectedData,
   watchConfiguration,
 } from "../../operations/nodes/bound-volumes.ts";
-import {
-  describeRefusal,
-  findMoveObstacles,
-  isMoveRefusal,
-  printUnplaceableServices,
-} from "../../operations/nodes/obstacles.ts";
+import { describeRefusal, findMoveObstacles, isMoveRefusal } from "../../operations/nodes/obstacles.ts";
 import { waitForTransfer } from "../../operations/volumes/wait-for-transfer.ts";
 import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../../operations/wait/wait.ts";
 
@@ -48,7 +41,7 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
   docs: {
     brief: "move a node's tasks to other nodes, and wait until it is empty",
     fullDescription:
-      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. Tasks that no other node can run are stopped immediately. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate; davit lists them first. With --move-volumes their data is first moved to other nodes, one volume at a time; if some of it stays, the command fails. Backups, writable host folders and volumes that no service uses stay on the node, and the command names them.",
+      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. If a service would stop because no other node can run it, a terminal asks, and a script needs --yes. Such tasks are stopped immediately. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate. With --move-volumes their data is first moved to other nodes, one volume at a time; if some of it stays, the command fails. Backups, writable host folders and volumes that no service uses stay on the node, and the command names them.",
   },
   parameters: {
     positional: NODE_REF,
@@ -60,7 +53,7 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
       },
       deadline: parsedFlag("TIME", parseDuration, "stop all tasks that are left after this time"),
       moveVolumes: booleanFlag("first move the node's volumes to other nodes, so that their services can follow"),
-      yes: booleanFlag("do not ask"),
+      yes: YES_FLAG,
     },
     aliases: { y: "yes" },
   },
@@ -75,15 +68,18 @@ async function drain(this: CliContext, flags: Flags, ref: string): Promise<void>
     ? await client("PATCH /v1/nodes/{ref}", { ref, body: {} })
     : await client("GET /v1/nodes/{ref}", { ref });
   const obstacles = flags.moveVolumes ? await findMoveObstacles(this, before) : undefined;
-  if (!(await confirmDrain(this, before, flags, obstacles))) return printInfo(this, "nothing was changed");
-  if (obstacles !== undefined) {
-    if (!(await moveVolumes(this, before, flags, obstacles))) return;
-    if (!(await confirmUnmovedData(this, before, flags, obstacles)))
-      return printInfo(this, `${before.name} was not drained`);
-  }
+  await printAffectedData(this, before);
+  for (const text of new Set(obstacles?.values())) printInfo(this, text);
+  const consent = new Consent(this, flags);
+  await consent.require(await findDangers(this, before, obstacles));
+  if (obstacles !== undefined && !(await moveVolumes(this, consent, before, flags, obstacles))) return;
   const isConfigurationMoving = await watchConfiguration(this, before);
   const deadlineField = deadline === undefined ? {} : { drainDeadlineMs: deadline };
-  const node = await client("PATCH /v1/nodes/{ref}", { ref, body: { availability: "drain", ...deadlineField } });
+  const node = await consent
+    .send((options) =>
+      client("PATCH /v1/nodes/{ref}", { ref, body: { availability: "drain", ...deadlineField } }, options),
+    )
+    .catch((error: unknown) => Promise.reject(flags.moveVolumes ? afterMoves(error, before) : error));
   if (flags.detach) printResult(this, `${node.name} is draining`);
   else if (!(await waitUntilDrained(this, node, flags.timeout ?? DEFAULT_TIMEOUT_MS, isConfigurationMoving))) return;
   if (flags.moveVolumes) await requireNoRemainingData(this, node);
@@ -104,6 +100,7 @@ async function requireNoRemainingData(context: CliContext, node: NodeView): Prom
  */
 async function moveVolumes(
   context: CliContext,
+  consent: Consent,
   node: NodeView,
   { timeout }: Flags,
   obstacles: Obstacles,
@@ -115,7 +112,9 @@ async function moveVolumes(
     if (next === undefined) return true;
     const { id, name } = next;
     try {
-      const volume = await client("POST /v1/volumes/{ref}/move", { ref: id, body: {} });
+      const volume = await consent.send((options) =>
+        client("POST /v1/volumes/{ref}/move", { ref: id, body: {} }, options),
+      );
       if (!(await waitForTransfer(context, volume, { detach: false, timeout }))) return false;
     } catch (error) {
       if (!isMoveRefusal(error)) throw error;
@@ -125,45 +124,25 @@ async function moveVolumes(
   }
 }
 
-/** Lists all that will stay or stop, and asks if there is a terminal. `obstacles` is given if the volumes are to move. */
-async function confirmDrain(
+/** `obstacles` is given if the volumes are to move first. */
+async function findDangers(
   context: CliContext,
   node: NodeView,
-  { yes }: Flags,
   obstacles: Obstacles | undefined,
-): Promise<boolean> {
-  const { name } = node;
-  await printAffectedData(context, node);
-  for (const text of new Set(obstacles?.values())) printInfo(context, text);
-  const staying = (await findBoundVolumes(context, node)).filter(({ volume }) => obstacles?.has(volume.name) ?? true);
-  const advice = `\n  to move the data first: davit node drain ${name} --move-volumes; one volume: davit volume move ${staying[0]?.volume.name}`;
-  if (staying.length > 0) printInfo(context, `${describeStops(node, staying)}${obstacles === undefined ? advice : ""}`);
-  const hasUnplaceable = await printUnplaceableServices(context, node);
-  if (!hasUnplaceable && staying.length + (await findServicesWithFolders(context, node)).length === 0) return true;
-  return yes || !context.canPrompt || (await askYesNo(context, `Drain ${name}?`));
+): Promise<readonly Danger[]> {
+  const client = await context.client();
+  const volumes = obstacles === undefined ? [] : await findVolumesOnlyOnNode(context, node);
+  const moved = volumes.flatMap(({ name }) => (obstacles?.has(name) === true ? [] : name)).join();
+  return await listIfSupported(client("GET /v1/nodes/{ref}/dangers", { ref: node.id, ...(obstacles && { moved }) }));
 }
 
-/** Asks again only for a failure that was not foreseen. Throws `conflict` if data stays and nobody can consent. */
-async function confirmUnmovedData(
-  context: CliContext,
-  node: NodeView,
-  { yes }: Flags,
-  obstacles: Obstacles,
-): Promise<boolean> {
-  const unmoved = await findBoundVolumes(context, node);
-  if (unmoved.length > 0 && !yes && !context.canPrompt) {
-    const names = namesOf(unmoved.map(({ volume }) => volume));
-    throw new DavitError("conflict", `cannot drain ${node.name}: the data of ${names} did not move`, {
-      hint: "run the command again with --yes to stop these services",
-    });
-  }
-  if (unmoved.every(({ volume }) => obstacles.has(volume.name))) return true;
-  printInfo(context, describeStops(node, unmoved));
-  return yes || (await askYesNo(context, `Drain ${node.name}?`));
-}
-
-function describeStops({ name }: NodeView, volumes: readonly BoundVolume[]): string {
-  return `these services stop until ${name} is active again, because their data is there: ${formatBoundVolumes(volumes)}`;
+/** A move has failed unforeseen. The usual refusal would say that nothing was changed, but other volumes may have moved. */
+function afterMoves(error: unknown, { name }: NodeView): unknown {
+  if (!(error instanceof DavitError) || error.code !== "conflict") return error;
+  return new DavitError("conflict", `${name} was not drained, because some data did not move`, {
+    details: error.dangers.map(({ message }) => ({ message })),
+    hint: "remove the cause that is printed above, or run the command again with --yes to stop these services",
+  });
 }
 
 /**

@@ -5,11 +5,12 @@ import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "#client/client.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { CopyRiskView } from "#contract/volumes/volumes.ts";
-import { DavitError } from "#core/base/errors.ts";
+import { type Danger, DavitError } from "#core/base/errors.ts";
 import { checkNodeRemoval } from "#core/commands/nodes/check-node-removal.ts";
 import { checkDeletion, risksOfDeletion } from "#core/volumes/check-deletion.ts";
 import { riskToAccept } from "#core/volumes/data-risk.ts";
-import { askYesNo, type CliContext, printInfo, printResult } from "../../base/context.ts";
+import { Consent, YES_FLAG } from "../../base/consent.ts";
+import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { reportDetached } from "../../base/poll.ts";
 import { NODE_REF } from "../../base/refs.ts";
@@ -19,7 +20,6 @@ import {
   namesOf,
   printAffectedData,
 } from "../../operations/nodes/bound-volumes.ts";
-import { printUnplaceableServices } from "../../operations/nodes/obstacles.ts";
 import { readStandby } from "../../operations/standby/settle.ts";
 import { readRisks } from "../../operations/volumes/read-risks.ts";
 
@@ -34,7 +34,7 @@ export const nodeRm = buildCommand<Flags, [string], CliContext>({
         "remove it even if its host does not answer; unless the host is off, its tasks then run twice",
       ),
       volumes: booleanFlag("also delete its volumes and their data"),
-      yes: booleanFlag("do not ask"),
+      yes: YES_FLAG,
     },
     aliases: { y: "yes" },
   },
@@ -45,8 +45,11 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   const client = await this.client();
   const removedNode = (await listIfSupported(client("GET /v1/removed-nodes"))).find((node) => node.name === ref);
   if (removedNode !== undefined && !(await client("GET /v1/nodes")).some((node) => node.name === ref)) {
+    if (options.volumes)
+      throw new DavitError("conflict", `cannot delete the volumes of ${ref}: it was already removed`, {
+        hint: "use docker volume rm on the host. To forget the node, leave out --volumes",
+      });
     await client("DELETE /v1/removed-nodes/{ref}", { ref: removedNode.id });
-    if (options.volumes) printInfo(this, "warning: this deletes no volumes; use docker volume rm on the host");
     return printResult(
       this,
       `${ref} was already removed; davit now forgets it and no longer tries to clean up its host`,
@@ -55,28 +58,32 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { id, name } = node;
   const removal = { ...options, name, isReady: node.presence === "ready", isEdge: node.edge !== undefined };
-  if (!yes && this.canPrompt) checkNodeRemoval(removal, await readStandby(this));
+  checkNodeRemoval(removal, await readStandby(this));
   const report = options.volumes ? await readRisks(this) : undefined;
   const deletion = { kind: "node", node: name } as const;
   const copies = report && risksOfDeletion(deletion, report);
   const accepted = yes ? "maybe_last" : riskToAccept(copies ?? []);
   if (report !== undefined) checkDeletion(deletion, accepted, report);
-  if (copies !== undefined && !yes && !this.canPrompt) throwIfDataExistsOnlyOnNode(copies, node);
   await printAffectedData(this, node);
   if (!options.volumes) await printUnusedData(this, node);
   await printConsequences(this, node, copies);
-  await printUnplaceableServices(this, node);
-  if (!yes && this.canPrompt && !(await askYesNo(this, `Remove ${name} (${node.address}) from the cluster?`)))
-    return printInfo(this, "nothing was changed");
+  const query = { ref: id, remove: true, volumes: options.volumes };
+  const consent = new Consent(this, { yes });
+  await consent.confirm(`Remove ${name} (${node.address}) from the cluster?`, [
+    ...(await listIfSupported(client("GET /v1/nodes/{ref}/dangers", query))),
+    ...deletionDangers(copies ?? [], node),
+  ]);
   const abort = new AbortController();
   const removeInterruptListener = this.onInterrupt(() => abort.abort());
   try {
     // Print progress, because the connection to a host that is off takes a while to time out.
-    await client.removeNode(
-      id,
-      { ...options, ...report?.accepting(accepted) },
-      (progress) => printInfo(this, `${name}: ${progress.message}${progress.state === "started" ? " …" : ""}`),
-      abort.signal,
+    await consent.send((consentOption) =>
+      client.removeNode(
+        id,
+        { ...options, ...report?.accepting(accepted), ...consentOption },
+        (progress) => printInfo(this, `${name}: ${progress.message}${progress.state === "started" ? " …" : ""}`),
+        abort.signal,
+      ),
     );
   } catch (error) {
     if (!abort.signal.aborted) throw error;
@@ -108,15 +115,12 @@ async function printUnusedData(context: CliContext, { name }: NodeView): Promise
     );
 }
 
-/** Throws `conflict` if the deletion has a risk, which only the user can accept. */
-function throwIfDataExistsOnlyOnNode(copies: readonly CopyRiskView[], { name }: NodeView): void {
+/** The API has these dangers as its parameter `accept`. */
+function deletionDangers(copies: readonly CopyRiskView[], { name }: NodeView): readonly Danger[] {
   const names = [...new Set(copies.flatMap(({ volume, risk }) => (risk === "covered" ? [] : volume)))];
-  if (names.length > 0)
-    throw new DavitError(
-      "conflict",
-      `cannot delete the volumes of ${name} without a confirmation: it may have the only data of ${names.join(", ")}`,
-      { hint: "to delete that data, run the command again with --yes. To leave it on the host, leave out --volumes" },
-    );
+  if (names.length === 0) return [];
+  const message = `${name} may have the only data of ${names.join(", ")}, which would be deleted`;
+  return [{ kind: "only_data_deleted", subject: name, message, hint: "to leave it on the host, leave out --volumes" }];
 }
 
 /** Explains what happens to the node's data. `copies` is given if the volumes are deleted. */
@@ -126,7 +130,8 @@ async function printConsequences(
   copies: readonly CopyRiskView[] | undefined,
 ): Promise<void> {
   const boundVolumes = await findBoundVolumes(context, node);
-  if (boundVolumes.length > 0) {
+  // The dangers name the services that still run.
+  if (boundVolumes.length > 0 && (copies !== undefined || node.presence !== "ready" || node.availability === "drain")) {
     printInfo(
       context,
       copies !== undefined

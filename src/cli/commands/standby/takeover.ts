@@ -7,7 +7,8 @@ import { buildCommand } from "@stricli/core";
 import type { DavitClient } from "#client/types.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { askConfirmation, askYesNo, type CliContext, printInfo, printResult } from "../../base/context.ts";
+import { Consent, YES_FLAG } from "../../base/consent.ts";
+import { askYesNo, type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { connectTo } from "../../connection/connect.ts";
 import { restoreData } from "../../operations/install/restore-data.ts";
@@ -31,7 +32,7 @@ export const takeover = buildCommand<Flags, [], CliContext>({
   parameters: {
     flags: {
       force: booleanFlag("take over even if the other coordinator is running"),
-      yes: booleanFlag("do not ask for confirmation"),
+      yes: YES_FLAG,
     },
     aliases: { y: "yes" },
   },
@@ -48,13 +49,13 @@ async function runTakeover(this: CliContext, { force, yes }: Flags): Promise<voi
   const view = await client("GET /v1/standby").catch(() => undefined);
   checkTakeover(view, force);
   printInfo(this, describeRisk(view));
-  if (!yes && !(await askConfirmation(this, "Take over?", "run the command again with --yes")))
-    return printInfo(this, "nothing was changed");
+  await new Consent(this, { yes }).approve("Take over?");
   const wasActive = isServiceActive();
   if (wasActive) systemctl("stop", UNIT_NAME);
   let hasTakenOver = false;
   try {
-    hasTakenOver = await restoreData(this, { dataDir, force, isTakeover: true }, true);
+    await restoreData(this, { dataDir, force, isTakeover: true }, true);
+    hasTakenOver = true;
   } finally {
     if (wasActive || hasTakenOver) startService();
   }

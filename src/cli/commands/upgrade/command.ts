@@ -9,9 +9,9 @@ import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { type Architecture, architectureOf } from "#ssh/preflight/architecture.ts";
 import packageJson from "../../../../package.json" with { type: "json" };
+import { Consent, YES_FLAG } from "../../base/consent.ts";
 import {
   type CliContext,
-  askConfirmation,
   printTargetCluster,
   printInfo,
   printResult,
@@ -74,7 +74,7 @@ export const upgrade = buildCommand<Flags, [], CliContext>({
     flags: {
       back: booleanFlag("return to the version before the last upgrade"),
       dryRun: booleanFlag("check and show the plan, change nothing"),
-      yes: booleanFlag("do not ask for confirmation"),
+      yes: YES_FLAG,
       binary: stringFlag("FILE", "the davit binary to install (default: this binary)"),
       user: stringFlag("NAME", "SSH user for the nodes (default: the one given to davit node add)"),
       identity: repeatableFlag("FILE", "private key file for the nodes; no other key is used"),
@@ -96,7 +96,7 @@ async function runUpgrade(this: CliContext, flags: Flags): Promise<void> {
     await requireUpgradedStandby(this);
     const steps = planNodes(await waitForSettledNodes(this));
     if (
-      await confirmPlan(
+      await presentPlan(
         this,
         flags,
         renderPlan("none", steps, undefined, tableWidth(this)),
@@ -146,7 +146,7 @@ async function upgradeCluster(
   const pairPlan = await pair.check(nodes, stepOrProblem);
   const isUpToDate =
     stepOrProblem === "none" && pairPlan?.otherStep !== "replace" && (await areNodesUpToDate(context, steps));
-  if (!(await confirmPlan(context, flags, renderPlan(stepOrProblem, steps, pairPlan, tableWidth(context)), isUpToDate)))
+  if (!(await presentPlan(context, flags, renderPlan(stepOrProblem, steps, pairPlan, tableWidth(context)), isUpToDate)))
     return;
   await uploadOtherArchitectures(host, installation, targets, coordinatorArch);
   await upgradeCoordinator(context, host, installation, stepOrProblem, target);
@@ -215,7 +215,7 @@ async function downgradeCluster(
   );
   const isPackaged = installation.debianPackage !== "";
   if (
-    !(await confirmPlan(
+    !(await presentPlan(
       context,
       flags,
       renderPlan(isPackaged ? "package" : "replace", steps, undefined, tableWidth(context)),
@@ -385,18 +385,11 @@ async function areNodesUpToDate(context: CliContext, steps: readonly NodeStep[])
   );
 }
 
-/**
- * Prints the plan and returns whether to proceed. Does not ask with --dry-run or --yes, or if everything is up to date.
- */
-async function confirmPlan(context: CliContext, flags: Flags, plan: string, isUpToDate = false): Promise<boolean> {
+/** Prints the plan, and gets the consent to it unless everything is up to date. Returns false for a dry run. */
+async function presentPlan(context: CliContext, flags: Flags, plan: string, isUpToDate = false): Promise<boolean> {
   printTargetCluster(context);
   printResult(context, plan);
   if (flags.dryRun) return false;
-  if (flags.yes || isUpToDate) return true;
-  if (
-    await askConfirmation(context, "Continue?", "review the plan with --dry-run, then run the command again with --yes")
-  )
-    return true;
-  printInfo(context, "nothing was changed");
-  return false;
+  if (!isUpToDate) await new Consent(context, flags).approve("Continue?");
+  return true;
 }

@@ -6,11 +6,11 @@ import { listIfSupported } from "#client/client.ts";
 import { formatAge } from "#client/units.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "#contract/volumes/volumes.ts";
 import { promotionWarnings, volumesCopiedWith } from "#core/facts/volumes/promotion-warnings.ts";
+import { Consent, YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import {
   ALWAYS_JSON_FLAG,
   type CliContext,
   type Commands,
-  askYesNo,
   JSON_FLAG,
   printInfo,
   printResult,
@@ -18,7 +18,7 @@ import {
 } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { VOLUME_REF, VOLUME_REFS } from "../../base/refs.ts";
-import { warnIfLeavingHostData, warnOfUnmetConstraints } from "../../operations/volumes/node-change-warnings.ts";
+import { warnIfLeavingHostData } from "../../operations/volumes/node-change-warnings.ts";
 import { renderDeletions, waitForDeletions } from "../../operations/volumes/pending-deletions.ts";
 import { waitForTransfer } from "../../operations/volumes/wait-for-transfer.ts";
 import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
@@ -189,29 +189,33 @@ const volumeInspect = buildCommand<{ readonly json: boolean }, [string], CliCont
   },
 });
 
-type RmFlags = { readonly keepData: boolean; readonly detach: boolean; readonly timeout?: number };
+type RmFlags = YesFlag & { readonly keepData: boolean; readonly detach: boolean; readonly timeout?: number };
 
 /** davit volume rm VOLUME… */
 const volumeRm = buildCommand<RmFlags, string[], CliContext>({
   docs: {
     brief: "remove volumes that no service uses, and delete their data",
     fullDescription:
-      "Deletes the data on all nodes. If a node is down, its data is deleted when it is back. The data of an external volume stays, unless a stack has created that volume.",
+      "Deletes the data on all nodes. A terminal asks first, and a script does not. If a node is down, its data is deleted when it is back. The data of an external volume stays, unless a stack has created that volume.",
   },
   parameters: {
     positional: VOLUME_REFS,
     flags: {
       keepData: booleanFlag("remove the volume from davit, but keep its files on the nodes"),
+      yes: YES_FLAG,
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
     },
+    aliases: { y: "yes" },
   },
-  async func({ keepData, detach, timeout }, ...refs) {
+  async func({ keepData, yes, detach, timeout }, ...refs) {
     const client = await this.client();
+    const volumes = await Promise.all(refs.map((ref) => client("GET /v1/volumes/{ref}", { ref })));
+    const deleted = volumes.flatMap(({ name, external }) => (keepData || external ? [] : name));
+    if (deleted.length > 0) await new Consent(this, { yes }).confirm(`Delete the data of ${deleted.join(", ")}?`);
     const removedNames = new Set<string>();
     const earlier = keepData || detach ? [] : await cancelledDeletions(this);
-    for (const ref of refs) {
-      const { id, name, external } = await client("GET /v1/volumes/{ref}", { ref });
+    for (const { id, name, external } of volumes) {
       const keepsData = keepData || external;
       await client("DELETE /v1/volumes/{ref}", { ref: id, data: !keepsData });
       printResult(this, `removed volume ${name}${keepsData ? "; its data stays" : ""}`);
@@ -227,7 +231,7 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
  * davit volume forget VOLUME: abandons the volume's data on its current node, so that its services can start on another
  * node.
  */
-const volumeForget = buildCommand<{ readonly node?: string }, string[], CliContext>({
+const volumeForget = buildCommand<YesFlag & { readonly node?: string }, string[], CliContext>({
   docs: {
     brief: "start the services of a volume without its data",
     fullDescription:
@@ -240,7 +244,9 @@ const volumeForget = buildCommand<{ readonly node?: string }, string[], CliConte
         "NODE",
         "start the services on this node; if it has data under this name, they get it, as with volume adopt",
       ),
+      yes: YES_FLAG,
     },
+    aliases: { y: "yes" },
   },
   async func(flags, ...refs) {
     const client = await this.client();
@@ -251,7 +257,7 @@ const volumeForget = buildCommand<{ readonly node?: string }, string[], CliConte
 });
 
 /** davit volume adopt VOLUME --node NODE. Releases up to 0.2.0 offer this command only as `volume forget --node`. */
-const volumeAdopt = buildCommand<{ readonly node: string }, [string], CliContext>({
+const volumeAdopt = buildCommand<YesFlag & { readonly node: string }, [string], CliContext>({
   docs: {
     brief: "start the services of a volume with data that you have put on a node",
     fullDescription:
@@ -259,17 +265,27 @@ const volumeAdopt = buildCommand<{ readonly node: string }, [string], CliContext
   },
   parameters: {
     positional: VOLUME_REF,
-    flags: { node: { kind: "parsed", parse: String, brief: "the node that has the data", placeholder: "NODE" } },
+    flags: {
+      node: { kind: "parsed", parse: String, brief: "the node that has the data", placeholder: "NODE" },
+      yes: YES_FLAG,
+    },
+    aliases: { y: "yes" },
   },
   func: abandonData,
 });
 
 /** Gives up the data that a volume has now. Its services get the data on `node`, or else an empty volume. */
-async function abandonData(this: CliContext, { node }: { readonly node?: string }, ref: string): Promise<void> {
+async function abandonData(
+  this: CliContext,
+  { node, yes }: YesFlag & { readonly node?: string },
+  ref: string,
+): Promise<void> {
   const client = await this.client();
   const before = await client("GET /v1/volumes/{ref}", { ref });
   const deletions = await listIfSupported(client("GET /v1/volume-deletions"));
-  const volume = await client("POST /v1/volumes/{ref}/forget", { ref, body: node === undefined ? {} : { node } });
+  const volume = await new Consent(this, { yes }).send((options) =>
+    client("POST /v1/volumes/{ref}/forget", { ref, body: node === undefined ? {} : { node } }, options),
+  );
   const { name } = volume;
   // A transfer from before the command is about to end, and has nothing to do with the empty volume.
   const isNewTransfer = volume.transfer?.to !== before.transfer?.to || volume.transfer?.from !== before.transfer?.from;
@@ -301,10 +317,8 @@ async function abandonData(this: CliContext, { node }: { readonly node?: string 
       this,
       `davit cannot tell whether the data now in use is that of the earlier backups, so backups of ${name} pause. If the data is right, run davit volume backup ${name} --force`,
     );
-  if (node !== undefined) {
+  if (node !== undefined)
     for (const target of volume.tiedTo ?? volume.nodes) warnIfNoKnownData(this, before, deletions, target);
-    await warnOfUnmetConstraints(this, before, node);
-  }
   printResult(
     this,
     node === undefined
@@ -334,19 +348,20 @@ function warnIfNoKnownData(
 }
 
 /** davit volume promote VOLUME: starts the volume's services from its replica, the second copy on another node. */
-const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliContext>({
+const volumePromote = buildCommand<YesFlag, [string], CliContext>({
   docs: {
     brief: "start the services of a volume from its second copy, because its node is lost",
     fullDescription:
-      "For volumes with x-davit.copies: 2. Shows the age of the copy, and on a terminal asks for confirmation. Data written later stays on the lost node as old data, which is not used again unless you name that node in davit volume use. The command also works if the data was deleted from its node.",
+      "For volumes with x-davit.copies: 2. Shows the age of the copy, and on a terminal asks for confirmation. A script needs --yes if the copy is empty or outdated. Data written later stays on the lost node as old data, which is not used again unless you name that node in davit volume use. The command also works if the data was deleted from its node.",
   },
   parameters: {
     positional: VOLUME_REF,
-    flags: { yes: booleanFlag("do not ask") },
+    flags: { yes: YES_FLAG },
     aliases: { y: "yes" },
   },
-  async func({ yes }, ref) {
+  async func(flags, ref) {
     const client = await this.client();
+    const consent = new Consent(this, flags);
     const before = await client("GET /v1/volumes/{ref}", { ref });
     const { id, name, copy: replica, nodes, removedNodes = [], isMissing } = before;
     // On hold, `nodes` need not have the newest data, and the coordinator refuses the promotion.
@@ -364,11 +379,12 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
         formatAge: (time) => formatAge(time, this.nowMs()),
       });
       for (const warning of warnings) printInfo(this, `warning: ${warning}`);
-      if (!yes && !this.canPrompt) printInfo(this, "there is no terminal, so davit promotes the copy without asking");
-      else if (!yes && !(await askYesNo(this, "Use the copy?"))) return printInfo(this, "nothing was changed");
+      // The promotion itself reports what prevents it.
+      const plan = await client("POST /v1/volumes/{ref}/promote", { ref: id, dryRun: true }).catch(() => undefined);
+      await consent.confirm("Use the copy?", plan?.dangers);
     }
     const copiedTogether = volumesCopiedWith(await client("GET /v1/volumes"), id);
-    const promoted = await client("POST /v1/volumes/{ref}/promote", { ref: id });
+    const promoted = await consent.send((options) => client("POST /v1/volumes/{ref}/promote", { ref: id }, options));
     // If a service mounts several volumes, they are all promoted together.
     const promotedTogether = (await client("GET /v1/volumes")).filter((other) =>
       copiedTogether.some((earlier) => earlier.id === other.id && earlier.nodes.join() !== other.nodes.join()),

@@ -7,10 +7,11 @@ import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { describeOutsidePaths } from "#core/facts/volumes/outside-paths.ts";
 import { validateTarStream } from "#core/volumes/tar-validation.ts";
+import { Consent, YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { completeNodeNames, optionalRefArgument, VOLUME_REF } from "../../base/refs.ts";
-import { warnIfTargetHasBackups, warnIfLeavingHostFolders } from "../../operations/volumes/node-change-warnings.ts";
+import { warnIfTargetHasBackups } from "../../operations/volumes/node-change-warnings.ts";
 import { type TransferWaitFlags, waitForTransfer } from "../../operations/volumes/wait-for-transfer.ts";
 import { TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../../operations/wait/wait.ts";
 
@@ -169,7 +170,7 @@ function printImportSummary(context: CliContext, { name, imported }: VolumeView)
 
 /** davit volume move VOLUME [NODE] */
 export const volumeMove = buildCommand<
-  TransferWaitFlags & { readonly deletePrevious: boolean },
+  TransferWaitFlags & YesFlag & { readonly deletePrevious: boolean },
   [string, string?],
   CliContext
 >({
@@ -191,16 +192,19 @@ export const volumeMove = buildCommand<
         ...DELETE_PREVIOUS_FLAG,
         brief: "if NODE has no space for both the volume and its old data there, delete that old data for good",
       },
+      yes: YES_FLAG,
       ...TRANSFER_WAIT_FLAGS,
     },
+    aliases: { y: "yes" },
   },
-  async func({ deletePrevious, ...waitFlags }, ref, node) {
+  async func({ deletePrevious, yes, ...waitFlags }, ref, node) {
     const client = await this.client();
     const body = { ...(node === undefined ? {} : { node }), ...(deletePrevious ? { deletePrevious } : {}) };
     const volumesBefore = node === undefined ? [] : await client("GET /v1/volumes");
-    const volume = await client("POST /v1/volumes/{ref}/move", { ref, body });
+    const volume = await new Consent(this, { yes }).send((options) =>
+      client("POST /v1/volumes/{ref}/move", { ref, body }, options),
+    );
     if (volume.transfer === undefined) return printResult(this, `${volume.name} is on ${volume.nodes.join(", ")}`);
-    await warnIfLeavingHostFolders(this, volume, volume.transfer.to);
     warnIfTargetHasBackups(this, volume, volume.transfer.to);
     await printOldCopies(this, volumesBefore, volume.transfer.to);
     await waitForTransfer(this, volume, waitFlags);

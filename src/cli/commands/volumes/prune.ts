@@ -12,7 +12,8 @@ import {
   riskAcceptedByPrune,
   selectForPrune,
 } from "#core/volumes/prune-selection.ts";
-import { type CliContext, askConfirmation, printInfo, printResult } from "../../base/context.ts";
+import { Consent, YES_FLAG } from "../../base/consent.ts";
+import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { variadicRefArgument, completeVolumeNames } from "../../base/refs.ts";
 import { waitForDeletions } from "../../operations/volumes/pending-deletions.ts";
@@ -48,7 +49,7 @@ export const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
         "also delete old data that may be the last copy, as of volumes that were emptied, forgotten, have shrunk to half or cannot be measured",
       ),
       node: stringFlag("NODE", "delete only the old data on this node"),
-      yes: booleanFlag("do not ask"),
+      yes: YES_FLAG,
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
     },
@@ -71,11 +72,7 @@ export const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
     for (const note of notes) printInfo(this, note);
     if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
     printPruneList(this, report, { unused, withStaleData });
-    if (
-      !yes &&
-      !(await askConfirmation(this, "Delete this data?", "review the list, then run the command again with --yes"))
-    )
-      return printInfo(this, "nothing was changed");
+    await new Consent(this, { yes }).approve("Delete this data?");
     // While the question was open, a node may have failed, or a promotion may have left another outdated copy.
     if (!yes && !isSameSelection(selection, selectForPrune(await readRisks(this), options)))
       throw new DavitError("conflict", "nothing was deleted, because the volumes have changed since they were listed", {

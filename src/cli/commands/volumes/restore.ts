@@ -8,7 +8,8 @@ import { DavitError, ignoreNotFound } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { restoreDataWarnings } from "#core/facts/volumes/restore-warnings.ts";
 import { checkServicesWait, isBeyondRecovery, mayAdoptOldData } from "#core/volumes/restore-together.ts";
-import { askConfirmation, type CliContext, printInfo, printResult } from "../../base/context.ts";
+import { Consent, YES_FLAG } from "../../base/consent.ts";
+import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { VOLUME_REFS } from "../../base/refs.ts";
 import {
@@ -55,7 +56,7 @@ export const volumeRestore = buildCommand<RestoreFlags, string[], CliContext>({
       ...SOURCE_FLAGS,
       deletePrevious: DELETE_PREVIOUS_FLAG,
       cancel: booleanFlag("cancel the restore that is under way; Ctrl-C does not"),
-      yes: booleanFlag("do not ask"),
+      yes: YES_FLAG,
       ...BACKUP_WAIT_FLAGS,
     },
     aliases: { y: "yes" },
@@ -83,14 +84,14 @@ async function restore(context: CliContext, refs: readonly string[], flags: Rest
   const restored = targets.filter(({ volume }) => volume === undefined || !emptied.includes(volume));
   if (node !== undefined) await warnOfTarget(context, volumes, node);
   const question = await prepareQuestion(context, restored, emptied, choice);
-  if (!flags.yes && !(await askConfirmation(context, question, "run the command again with --yes")))
-    return printInfo(context, "nothing was changed");
+  const consent = new Consent(context, flags);
+  await consent.approve(question);
   const body = { ...choice, ...(flags.deletePrevious && { deletePrevious: true }) };
   const runs = new Map<string, VolumeBackupView>();
   for (const { ref } of restored) runs.set(ref, await client("POST /v1/volumes/{ref}/restore", { ref, body }));
   if (!(await waitForRestores(context, runs, flags))) return;
   // This comes last, so that a failed restore gives up no data.
-  if (node !== undefined) for (const volume of emptied) await startEmpty(context, volume, node);
+  if (node !== undefined) for (const volume of emptied) await startEmpty(context, consent, volume, node);
   for (const { ref } of targets.filter(hasFurtherServices)) if (!(await waitForServicesOf(context, ref, flags))) return;
 }
 
@@ -208,10 +209,10 @@ async function waitForRestores(
 }
 
 /** Names the node if it can, because a service that mounts only this volume could otherwise take it elsewhere. */
-async function startEmpty(context: CliContext, volume: VolumeView, node: string): Promise<void> {
+async function startEmpty(context: CliContext, consent: Consent, volume: VolumeView, node: string): Promise<void> {
   const client = await context.client();
   const body = mayAdoptOldData(volume, await client("GET /v1/volumes"), node) ? {} : { node };
-  await client("POST /v1/volumes/{ref}/forget", { ref: volume.id, body });
+  await consent.send((options) => client("POST /v1/volumes/{ref}/forget", { ref: volume.id, body }, options));
   printResult(context, `volume ${volume.name} starts without its data`);
 }
 

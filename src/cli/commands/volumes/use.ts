@@ -5,21 +5,15 @@
 import { buildCommand } from "@stricli/core";
 import type { DavitClient } from "#client/types.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
-import { DavitError } from "#core/base/errors.ts";
-import { isJobMode } from "#core/model/services/service-spec.ts";
-import {
-  checkComesBackTogether,
-  describeSameMoment,
-  findSameMoment,
-  relatedVolumes,
-  type SameMoment,
-} from "#core/volumes/same-moment.ts";
-import { askYesNo, type CliContext, printInfo, printResult } from "../../base/context.ts";
-import { booleanFlag, stringFlag } from "../../base/flags.ts";
+import { type Danger, DavitError } from "#core/base/errors.ts";
+import { otherVolumeDanger } from "#core/commands/volumes/switch-dangers.ts";
+import { describeSameMoment, relatedVolumes, type SameMoment } from "#core/volumes/same-moment.ts";
+import { Consent, YES_FLAG } from "../../base/consent.ts";
+import { type CliContext, printInfo, printResult } from "../../base/context.ts";
+import { stringFlag } from "../../base/flags.ts";
 import { VOLUME_REF } from "../../base/refs.ts";
 import { nodeWithoutCoordinator, useLocalVolume } from "../../operations/nodes/local-node.ts";
 import { warnIfLeavingHostData } from "../../operations/volumes/node-change-warnings.ts";
-import { hasDataGuards } from "../../operations/volumes/read-risks.ts";
 import {
   type TransferWaitFlags,
   waitForServicesOf,
@@ -35,13 +29,13 @@ export const volumeUse = buildCommand<UseFlags, [string], CliContext>({
   docs: {
     brief: "bring back old data of a volume",
     fullDescription:
-      "With --node, the services of the volume restart on that node, with the data that is stored there. The other volumes of these services switch to that node too: the command names them first, and asks. To undo an import or a restore, name the volume with the old data, such as shop_data.replaced-1a2b3c4d. Nothing is deleted: the data that was in use stays until davit volume prune. While no coordinator answers, run it on NODE itself to start services that wait there after a reboot.",
+      "With --node, the services of the volume restart on that node, with the data that is stored there. The other volumes of these services switch to that node too: the command names them first, and asks. A script needs --yes for that. To undo an import or a restore, name the volume with the old data, such as shop_data.replaced-1a2b3c4d. Nothing is deleted: the data that was in use stays until davit volume prune. While no coordinator answers, run it on NODE itself to start services that wait there after a reboot.",
   },
   parameters: {
     positional: VOLUME_REF,
     flags: {
       node: stringFlag("NODE", "the node whose data to use"),
-      yes: booleanFlag("do not ask"),
+      yes: YES_FLAG,
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
     },
@@ -52,12 +46,16 @@ export const volumeUse = buildCommand<UseFlags, [string], CliContext>({
     if (volumesBefore === undefined) return;
     const client = await this.client();
     const used = await client("GET /v1/volumes/{ref}", { ref });
-    const isGuarded = await hasDataGuards(client);
-    const effects = await (isGuarded ? readEffects : deriveEffects)(client, volumesBefore, used, node);
-    if (!(await confirmEffects(this, volumesBefore, used, { ...effects, yes })))
-      return printInfo(this, "nothing was changed");
-    const body = node === undefined ? {} : { node, ...(isGuarded && { otherVolumes: effects.others?.volumes ?? [] }) };
-    const volume = await requestUse(this, ref, body, waitFlags);
+    const effects = await readEffects(client, volumesBefore, used, node);
+    if (effects.sameMoment?.activeServices.length === 0)
+      printInfo(
+        this,
+        `warning: ${describeSameMoment(effects.sameMoment)}. Before you start the services, bring back what they need of that too`,
+      );
+    const consent = new Consent(this, { yes });
+    await consent.require(otherVolumeDangers(volumesBefore, used, effects, this.nowMs()));
+    const body = node === undefined ? {} : { node, otherVolumes: effects.others?.volumes ?? [] };
+    const volume = await requestUse(this, consent, ref, body, waitFlags);
     if (volume === undefined) return;
     const before = volumesBefore.find(({ id }) => id === volume.id);
     const [target] = volume.transfer === undefined ? (volume.tiedTo ?? volume.nodes) : [volume.transfer.to];
@@ -105,12 +103,14 @@ async function listVolumesOrUseLocally(
 /** First moves replaced data to its volume's node, if the coordinator requires that. Returns undefined after Ctrl-C. */
 async function requestUse(
   context: CliContext,
+  consent: Consent,
   ref: string,
   body: { readonly node?: string; readonly otherVolumes?: readonly string[] },
   flags: TransferWaitFlags,
 ): Promise<VolumeView | undefined> {
   const client = await context.client();
-  const use = (): Promise<VolumeView> => client("POST /v1/volumes/{ref}/use", { ref, body });
+  const use = (): Promise<VolumeView> =>
+    consent.send((options) => client("POST /v1/volumes/{ref}/use", { ref, body }, options));
   try {
     return await use();
   } catch (error) {
@@ -122,7 +122,9 @@ async function requestUse(
       context,
       `${name} first moves to ${target}, so that the other volumes of its services keep their data. If you interrupt this, run the command again`,
     );
-    const moving = await client("POST /v1/volumes/{ref}/move", { ref, body: { node: target } });
+    const moving = await consent.send((options) =>
+      client("POST /v1/volumes/{ref}/move", { ref, body: { node: target } }, options),
+    );
     if (moving.transfer === undefined) throw error;
     return (await waitForTransfer(context, moving, flags)) ? await use() : undefined;
   }
@@ -153,54 +155,16 @@ async function readEffects(
   }
 }
 
-/** An older coordinator has no dry run, and does not keep the data of one moment together. */
-async function deriveEffects(
-  client: DavitClient,
+function otherVolumeDangers(
   volumes: readonly VolumeView[],
   used: VolumeView,
-  nodeRef: string | undefined,
-): Promise<Effects> {
-  const active = (await client("GET /v1/services")).filter(
-    ({ mode, stopped, asleep, desired }) => !isJobMode(mode) && stopped !== true && (desired > 0 || asleep === true),
-  );
-  const original = used.replaced?.volume ?? used.name;
-  const sameMoment =
-    used.replaced &&
-    findSameMoment(used.name, original, {
-      volumeNames: volumes.map(({ name }) => name),
-      servicesOf: (volume) => volumes.find(({ name }) => name === volume)?.services ?? [],
-      isActive: (service) => active.some(({ name }) => name === service),
-    });
-  checkComesBackTogether(used.name, sameMoment);
-  if (nodeRef === undefined) return { sameMoment, others: undefined };
-  const { name: node } = await client("GET /v1/nodes/{ref}", { ref: nodeRef });
-  const names = relatedVolumes(volumes, original)
-    .filter(({ name, replica = used.replica }) => name !== original && replica === (used.replica ?? replica))
-    .flatMap(({ name, oldOn = [], copy }) => (oldOn.includes(node) || copy?.node === node ? name : []));
-  return { sameMoment, others: names.length === 0 ? undefined : { node, volumes: names } };
-}
-
-/** Names the other volumes that are affected. Returns false if the user does not want them to go back. */
-async function confirmEffects(
-  context: CliContext,
-  volumes: readonly VolumeView[],
-  used: VolumeView,
-  { sameMoment, others, yes }: Effects & { readonly yes: boolean },
-): Promise<boolean> {
-  if (sameMoment?.activeServices.length === 0)
-    printInfo(
-      context,
-      `warning: ${describeSameMoment(sameMoment)}. Before you start the services, bring back what they need of that too`,
-    );
-  if (others === undefined) return true;
-  const names = [used.name, ...others.volumes];
-  printInfo(context, `these volumes go back to their data on ${others.node}, because services mount them together:`);
-  for (const name of names) {
+  { others }: Effects,
+  nowMs: number,
+): readonly Danger[] {
+  if (others === undefined) return [];
+  const { node } = others;
+  return others.volumes.map((name) => {
     const { lastUsed } = volumes.find((volume) => volume.name === name) ?? {};
-    printInfo(context, `  ${withNotes(name, renderLastUse(lastUsed, others.node, context.nowMs()))}`);
-  }
-  if (yes) return true;
-  if (context.canPrompt) return await askYesNo(context, `Take back ${names.join(", ")}?`);
-  printInfo(context, "there is no terminal, so davit takes them back without asking");
-  return true;
+    return otherVolumeDanger(used.name, name, node, withNotes(name, renderLastUse(lastUsed, node, nowMs)));
+  });
 }

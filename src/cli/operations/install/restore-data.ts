@@ -2,34 +2,22 @@
 // both use it.
 
 import type { RestorePreview, RestoreRequest, UnpackedBackup } from "#ports/restorer.ts";
-import { type CliContext, askConfirmation, printInfo, printResult } from "../../base/context.ts";
+import { Consent } from "../../base/consent.ts";
+import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { renderTable, tableWidth } from "../../render/table.ts";
 
-/** Shows a preview, asks for confirmation and restores the data. Returns false if the user declines. */
-export async function restoreData(
-  context: CliContext,
-  request: RestoreRequest,
-  skipConfirmation: boolean,
-): Promise<boolean> {
+/** Shows a preview, and restores the data if the user agrees. */
+export async function restoreData(context: CliContext, request: RestoreRequest, yes: boolean): Promise<void> {
   const preparedRestore = await (await context.restorer()).prepare(request);
   try {
     printResult(context, renderPreview(preparedRestore.preview, request.backup, tableWidth(context)));
-    if (!skipConfirmation && !(await confirmRestore(context))) {
-      await preparedRestore.discard();
-      printInfo(context, "nothing was changed");
-      return false;
-    }
+    await new Consent(context, { yes }).approve("Use this state?");
   } catch (error) {
     await preparedRestore.discard();
     throw error;
   }
   const oldDataPath = await preparedRestore.finish();
   if (oldDataPath !== undefined) printInfo(context, `the data that was there before is in ${oldDataPath}`);
-  return true;
-}
-
-async function confirmRestore(context: CliContext): Promise<boolean> {
-  return await askConfirmation(context, "Use this state?", "run the command again with --yes");
 }
 
 function renderPreview(

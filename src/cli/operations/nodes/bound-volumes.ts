@@ -7,7 +7,6 @@ import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { leavingAdvice, placeOf } from "#core/facts/volumes/local-data.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { warnOfUnmountedVolumes } from "../deploy/unmounted-volumes.ts";
-import { warnOfHostFolders } from "../volumes/node-change-warnings.ts";
 
 export type BoundVolume = { readonly volume: VolumeView; readonly services: readonly string[] };
 
@@ -101,11 +100,6 @@ export async function printAffectedData(context: CliContext, node: NodeView): Pr
       context,
       services.filter((service) => !bound.includes(service.name)),
     );
-  await warnOfHostFolders(
-    context,
-    services.map(({ id }) => id),
-    name,
-  );
   await printTiedServices(context, node);
 }
 
@@ -155,7 +149,7 @@ export async function findServicesWithFolders(context: CliContext, node: NodeVie
 }
 
 /** Returns the services that run on the node. Leaves out global services, because they do not move to another node. */
-export async function findMovingServices(context: CliContext, { id }: NodeView): Promise<readonly ServiceView[]> {
+async function findMovingServices(context: CliContext, { id }: NodeView): Promise<readonly ServiceView[]> {
   const client = await context.client();
   const tasks = (await client("GET /v1/nodes/{ref}/tasks", { ref: id })).filter(({ desired }) => desired === "running");
   return (await client("GET /v1/services")).filter(

@@ -37,7 +37,7 @@ export function withHostKey(request: JoinRequest, { knownHostsLine }: NewHostKey
 }
 
 /** Shows the keys and asks the user to accept them. */
-export async function confirmHostKeys(context: CliContext, keys: readonly NewHostKey[]): Promise<boolean> {
+export async function askToTrustHostKeys(context: CliContext, keys: readonly NewHostKey[]): Promise<boolean> {
   const rows = [...new Map(keys.map(({ host, type, fingerprint }) => [host, [host, type, fingerprint]])).values()];
   const isSingleHost = rows.length === 1;
   const question = [

@@ -12,12 +12,12 @@ import type { LockedKey, ResolvedTarget, SshFiles } from "#ssh/config/resolve.ts
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
 import { parseLabels } from "../../base/labels.ts";
-import { confirmHostKeys, HostKeyPrompt, newHostKeyOf, withHostKey } from "./host-keys.ts";
+import { askToTrustHostKeys, HostKeyPrompt, newHostKeyOf, withHostKey } from "./host-keys.ts";
 import { JoinProgressPrinter } from "./join-progress.ts";
 import { JoinPrompts } from "./join-prompts.ts";
 import { atServer, joinAtAnyAddress } from "./private-address.ts";
 import {
-  confirmReplacement,
+  approveReplacement,
   findReplacedNode,
   hasAddress,
   keyOfNewHost,
@@ -72,7 +72,7 @@ export async function joinHosts(
   const prompts = new JoinPrompts(context, printer);
   let wereKeysRejected = false;
   const hostKeys = new HostKeyPrompt(targets, async (keys) => {
-    const isAccepted = await prompts.runExclusive(() => confirmHostKeys(context, keys));
+    const isAccepted = await prompts.runExclusive(() => askToTrustHostKeys(context, keys));
     wereKeysRejected ||= !isAccepted;
     return isAccepted;
   });
@@ -201,7 +201,7 @@ async function withReplacement(
     printer.endHost(target);
     const key = keyOfNewHost(request, error);
     if (key !== undefined) {
-      await prompts.runExclusive(() => confirmReplacement(context, old, request, key));
+      await prompts.runExclusive(() => approveReplacement(context, old, request, key));
       return withHostKey(probe, key);
     }
     if (flags.name === undefined && error instanceof DavitError && error.code === "conflict") return request;

@@ -32,7 +32,7 @@ export class JoinPrompts {
     if (!(error instanceof DavitError) || !this.#context.canPrompt) return undefined;
     const kinds = new Set([error, ...error.details].map(({ kind }) => kind));
     if (kinds.has("abandoned_node") && request.takeOver !== true)
-      return await this.runExclusive(() => this.#confirmTakeOver(request, error));
+      return await this.runExclusive(() => this.#askIfClusterIsGone(request, error));
     if (kinds.has("sudo_password_needed") || kinds.has("sudo_password_wrong"))
       return await this.runExclusive(() => this.#askSudoPassword(request, kinds.has("sudo_password_wrong")));
     if ((kinds.has("no_ssh_key") || kinds.has("ssh_keys_refused")) && lockedKeys.length > 0)
@@ -45,7 +45,7 @@ export class JoinPrompts {
     return this.#queue.run(() => this.#printer.withOutputPaused(prompt));
   }
 
-  async #confirmTakeOver(request: JoinRequest, error: DavitError): Promise<JoinRequest | undefined> {
+  async #askIfClusterIsGone(request: JoinRequest, error: DavitError): Promise<JoinRequest | undefined> {
     const question = `${error.message}\nIf only its coordinator is lost, answer no, and bring it back with davit restore --from user@host: a new cluster lacks the secrets and the generated password of the volume backups.\nIs that cluster gone for good? If you answer yes, its containers on the host are removed, and its volumes stay.`;
     return (await askYesNo(this.#context, question)) ? { ...request, takeOver: true } : undefined;
   }

@@ -8,7 +8,8 @@ import { supports } from "#core/model/features.ts";
 import { formatMeshEndpoint } from "#core/model/network/mesh-endpoint.ts";
 import { knownHostLinesFor, parseKnownHosts, removeKeyCommand } from "#ssh/config/known-hosts.ts";
 import { fingerprintOfKeyLine } from "#ssh/keys/host-keys.ts";
-import { askYesNo, type CliContext, printInfo } from "../../base/context.ts";
+import { Consent } from "../../base/consent.ts";
+import { type CliContext, printInfo } from "../../base/context.ts";
 import { installStandby, readStandby, waitUntilSettled } from "../standby/settle.ts";
 import { findIdleData, namesOf } from "./bound-volumes.ts";
 import { type NewHostKey, newHostKeyOf } from "./host-keys.ts";
@@ -54,7 +55,7 @@ export function keyOfNewHost(request: JoinRequest, error: unknown): NewHostKey |
 }
 
 /** Throws unless the user agrees to the replacement and to the host key. */
-export async function confirmReplacement(
+export async function approveReplacement(
   context: CliContext,
   old: NodeView,
   request: JoinRequest,
@@ -69,10 +70,8 @@ export async function confirmReplacement(
     throw new DavitError("already_exists", `cannot replace ${old.name} without a confirmation`, {
       hint: "run the command in a terminal, or add --yes --accept-host-key",
     });
-  if (!(await askYesNo(context, `Accept this key, and replace ${old.name}?`)))
-    throw new DavitError("already_exists", `${old.name} was not replaced, and nothing was changed`, {
-      hint: "to add the host as another node, give it a new name with --name",
-    });
+  printInfo(context, "To add the host as another node instead, give it a new name with --name.");
+  await new Consent(context, {}).approve(`Accept this key, and replace ${old.name}?`);
 }
 
 export async function printConsequences(context: CliContext, old: NodeView, request: JoinRequest): Promise<void> {

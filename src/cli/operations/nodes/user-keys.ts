@@ -1,21 +1,29 @@
 // Lets the coordinator log in to a host as the user, while the private keys stay on this machine. Over ssh://, the
 // coordinator gets a socket on which this process signs. Otherwise it gets a temporary key for that one host. If neither
-// works, the keys are sent: after a question, or in a script after a warning.
+// works, the keys are sent, but only if --identity names them, or the user agrees in a terminal.
 
 import type { JoinRequest } from "#contract/nodes/nodes.ts";
-import { DavitError, kindOf } from "#core/base/errors.ts";
+import { type Danger, DavitError, kindOf } from "#core/base/errors.ts";
 import { isLoopback } from "#ssh/base/target.ts";
 import type { UserRoute } from "#ssh/config/resolve.ts";
 import { hostKeyLine } from "#ssh/keys/host-keys.ts";
 import type { KeyOffer } from "#ssh/keys/offers.ts";
-import { askYesNo, type CliContext, printInfo } from "../../base/context.ts";
+import { Consent } from "../../base/consent.ts";
+import type { CliContext } from "../../base/context.ts";
 import { addressesOf } from "../../connection/connect.ts";
 import type { JoinPrompts } from "./join-prompts.ts";
 
 /** The limit of the API. SSH servers end a login after six keys by default. */
 const MAX_KEYS = 20;
-const SENDS_KEYS_WARNING =
-  "warning: your private SSH keys are sent to the coordinator, because it has no other way to log in. It does not store them\nhint: name one key with --identity FILE. A later release may require that";
+const OTHER_WAYS =
+  "use --host ssh://USER@HOST with the primary's host, whose SSH server must allow AllowStreamLocalForwarding. Or send it a private key for this login, with --identity FILE";
+const KEYS_DANGER: Danger = {
+  kind: "ssh_keys_sent",
+  subject: "coordinator",
+  message:
+    "your private SSH keys would be sent to the coordinator, which has no other way to log in. It does not store them",
+  hint: OTHER_WAYS,
+};
 
 type Send<Result> = (request: JoinRequest) => Promise<Result>;
 
@@ -25,14 +33,13 @@ export class UserKeys {
   readonly #areNamed: boolean;
   readonly #offers = new Map<string, KeyOffer>();
   #socketPath: Promise<string | undefined> | undefined;
-  #maySendKeys: Promise<boolean> | undefined;
+  #consentToSendKeys: Promise<void> | undefined;
 
   /** `areNamed` says that the keys come from --identity. */
   constructor(context: CliContext, prompts: JoinPrompts, areNamed: boolean) {
     this.#context = context;
     this.#prompts = prompts;
     this.#areNamed = areNamed;
-    if (areNamed) this.#maySendKeys = Promise.resolve(true);
   }
 
   /**
@@ -79,16 +86,20 @@ export class UserKeys {
 
   async #sendKeyFiles<Result>(request: JoinRequest, send: Send<Result>): Promise<Result> {
     const hasKeyFile = request.identities.some((text) => /PRIVATE KEY|PuTTY/.test(text));
-    if (!hasKeyFile || !(await (this.#maySendKeys ??= this.#askToSendKeys())))
+    if (!hasKeyFile)
       throw new DavitError(
         "ssh_failed",
         `the coordinator cannot log in to ${request.host}: your keys stay on this machine, and it cannot use them from there`,
         {
           // This kind makes the caller ask for the passphrase of a key file.
-          kind: hasKeyFile ? undefined : "no_ssh_key",
-          hint: "use --host ssh://USER@HOST with the primary's host, whose SSH server must allow AllowStreamLocalForwarding. Or send it a private key for this login, with --identity FILE",
+          kind: "no_ssh_key",
+          hint: OTHER_WAYS,
         },
       );
+    if (!this.#areNamed)
+      await (this.#consentToSendKeys ??= this.#prompts.runExclusive(() =>
+        new Consent(this.#context, {}).require([KEYS_DANGER]),
+      ));
     const { agentSocket: _localSocket, ...withKeyFiles } = request;
     return await send(withKeyFiles);
   }
@@ -109,16 +120,6 @@ export class UserKeys {
         ),
     );
     return results.some(({ status }) => status === "fulfilled") ? path : undefined;
-  }
-
-  async #askToSendKeys(): Promise<boolean> {
-    if (!this.#context.canPrompt) {
-      printInfo(this.#context, SENDS_KEYS_WARNING);
-      return true;
-    }
-    const question =
-      "On this connection, the coordinator can log in to hosts only if it gets your private SSH keys. It does not store them. Send them?";
-    return await this.#prompts.runExclusive(() => askYesNo(this.#context, question));
   }
 }
 

@@ -9,7 +9,7 @@ import { restoreTargetWarnings } from "#core/facts/volumes/restore-warnings.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 
 /** Leaves out the services that stay on their nodes, and those that are gone. */
-export async function warnOfHostFolders(context: CliContext, refs: readonly string[], node: string): Promise<void> {
+async function warnOfHostFolders(context: CliContext, refs: readonly string[], node: string): Promise<void> {
   const client = await context.client();
   const services = await Promise.all(
     refs.map((ref) => client("GET /v1/services/{ref}", { ref }).catch(skipIfNotFound)),
@@ -31,7 +31,7 @@ function skipIfNotFound(error: unknown): never[] {
 }
 
 /** `volume` is the view from before its data changes to the node `target`. */
-export async function warnIfLeavingHostFolders(context: CliContext, volume: VolumeView, target: string): Promise<void> {
+async function warnIfLeavingHostFolders(context: CliContext, volume: VolumeView, target: string): Promise<void> {
   const { nodes, tiedTo = nodes, services = [] } = volume;
   if (tiedTo.length > 0 && !tiedTo.includes(target)) await warnOfHostFolders(context, services, tiedTo.join(", "));
 }

@@ -10,7 +10,7 @@ import type { VolumeRisks } from "#core/volumes/check-deletion.ts";
 import { copyRisks } from "#core/volumes/data-risk.ts";
 import type { CliContext } from "../../base/context.ts";
 
-export async function hasDataGuards(client: DavitClient): Promise<boolean> {
+async function hasDataGuards(client: DavitClient): Promise<boolean> {
   return supports(await client("GET /v1/version"), "dataGuards");
 }
 

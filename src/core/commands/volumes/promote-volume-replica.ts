@@ -3,7 +3,7 @@
 // on the lost node remains as stale data and is never reused automatically. Pure.
 
 import { isLastBackupGone } from "../../backups/presence.ts";
-import { DavitError } from "../../base/errors.ts";
+import { type Danger, DavitError } from "../../base/errors.ts";
 import type { NodeId, VolumeId } from "../../base/ids.ts";
 import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
 import { isLost, nodeName } from "../../facts/nodes/nodes.ts";
@@ -23,7 +23,7 @@ import type { Volume } from "../../model/records.ts";
 import { matchesStack } from "../../model/services/stack-name.ts";
 import type { VolumeBackup } from "../../model/volumes/volume-backup.ts";
 import type { VolumePin } from "../../model/volumes/volume-pin.ts";
-import type { VolumeReplica } from "../../model/volumes/volume-replica.ts";
+import { DEFAULT_REPLICA_SYNC_INTERVAL_MS, type VolumeReplica } from "../../model/volumes/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { putPin, withFields } from "../../volumes/copy-list.ts";
@@ -40,6 +40,8 @@ import { stopTasksOnOtherNodes } from "./volumes.ts";
  * rebooting returns within this time, with all of its data.
  */
 const AUTO_PROMOTE_DELAY_MS = 300_000;
+/** Without `auto_promote`, a copy is outdated if this many syncs are missing. One may be under way, and may take long. */
+const MAX_MISSED_SYNCS = 3;
 
 /**
  * Promotes the replica on request. Throws `conflict` if there is no complete replica, or if the primary data is still
@@ -86,8 +88,41 @@ export function promoteVolumeReplica(
       throw new DavitError("unavailable", `${prefix}: ${blocker}`, {
         hint: "see davit node ls. If a constraint excludes that node, deploy the stack without it, and promote the copy then",
       });
-    return { ...promote(state, replica, nowMs), result: volume };
+    const dangers = [
+      ...outdatedCopyDangers(state, volume, replica, nowMs),
+      ...(isPrimaryDataMissing ? intactVolumeDangers(world, volume, replica) : []),
+    ];
+    return { ...promote(state, replica, nowMs), result: volume, dangers };
   };
+}
+
+function outdatedCopyDangers(state: State, volume: Volume, replica: VolumeReplica, nowMs: number): readonly Danger[] {
+  const { everyMs = 0, promoteMs } = volume.copy ?? {};
+  const maxLagMs = promoteMs ?? MAX_MISSED_SYNCS * Math.max(everyMs, DEFAULT_REPLICA_SYNC_INTERVAL_MS);
+  // Without the time of the node's loss, a copy may be old only because nothing has been written since.
+  const isLagKnown = state.nodeStatus.get(primaryNodeOf(state, replica) ?? "")?.lastSeenAtMs !== undefined;
+  const isBehind = isLagKnown && (replicationLagMs(state, replica, nowMs) ?? 0) > maxLagMs;
+  const flaw =
+    findFlaw(state, replica) ?? (isBehind && `lacks the writes of more than ${formatRoundedDuration(maxLagMs)}`);
+  if (flaw === false) return [];
+  const message = `the copy of ${volume.name} on ${nodeName(state, replica.nodeId)} ${flaw}`;
+  const hint = `wait for the volume's node, ${oldCopyHint(state, volume)}or look for a better backup: davit volume snapshots ${volume.name}`;
+  return [{ kind: "outdated_copy", subject: volume.name, message, hint }];
+}
+
+/** If only one volume was deleted from a node that answers, the others have newer data there. */
+function intactVolumeDangers({ state, presence }: World, volume: Volume, replica: VolumeReplica): readonly Danger[] {
+  const nodeId = primaryNodeOf(state, replica);
+  if (nodeId === undefined || presence.get(nodeId) !== "ready") return [];
+  return replica.volumeIds
+    .filter((id) => id !== volume.id && !isDataMissing(pinOf(state, id)))
+    .flatMap((id) => state.volume.get(id) ?? [])
+    .map(({ name }) => ({
+      kind: "other_volumes_go_back",
+      subject: name,
+      message: `${name} would go back to its second copy too, because a service mounts both`,
+      hint: `its newer data stays as old data. To bring that back afterwards: davit volume export ${name} --node ${nodeName(state, nodeId)} > old.tar, then davit volume import ${name} < old.tar`,
+    }));
 }
 
 function oldCopyHint(state: State, volume: Volume): string {
@@ -154,7 +189,7 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
   const node = state.node.get(primaryNodeId ?? "");
   const replicaLagMs = replicationLagMs(state, replica, nowMs);
   if (maxLagsMs.length === 0 || node === undefined || replicaLagMs === undefined || failoverSuspended) return false;
-  if (!isLost(world, node.id) || replicaLagMs > Math.min(...maxLagsMs) || needsUserDecision(state, replica))
+  if (!isLost(world, node.id) || replicaLagMs > Math.min(...maxLagsMs) || findFlaw(state, replica) !== undefined)
     return false;
   const isPresumedDead =
     node.confirmedDeadAtMs !== undefined ||
@@ -162,14 +197,16 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
   return isPresumedDead && promotionBlocker(world, replica, nowMs) === undefined;
 }
 
-/** Whether the replica is a poor choice although it is recent: it is empty or of replaced data, or an old copy is newer. */
-function needsUserDecision(state: State, replica: VolumeReplica): boolean {
+/** Says why the replica is a poor choice even if it is recent. */
+function findFlaw(state: State, replica: VolumeReplica): string | undefined {
   const { volumeIds, nodeId, snapshotAtMs = 0 } = replica;
   const pins = volumeIds.flatMap((id) => state.volumePin.get(id) ?? []);
-  const hasNewerOldCopy = pins
+  const newerOldCopy = pins
     .flatMap((pin) => copiesWith(pin, "inactive"))
-    .some((copy) => copy.nodeId !== nodeId && !copy.isEmpty && (copy.usedAtMs ?? 0) > snapshotAtMs);
-  return hasEarlierData(replica) || hasNewerOldCopy || pins.every((pin) => copyOn(pin, nodeId, "inactive")?.isEmpty);
+    .find((copy) => copy.nodeId !== nodeId && !copy.isEmpty && (copy.usedAtMs ?? 0) > snapshotAtMs);
+  if (hasEarlierData(replica)) return "is from before the last import or restore, so it has none of that data";
+  if (pins.every((pin) => copyOn(pin, nodeId, "inactive")?.isEmpty)) return "is EMPTY";
+  return newerOldCopy && `is older than the old data on ${nodeName(state, newerOldCopy.nodeId)}`;
 }
 
 /**

@@ -21,6 +21,7 @@ import { findByNameOrId } from "../base/resolve.ts";
 import { cancelDeletionOn, checkNoPendingDeletion } from "./delayed-deletions.ts";
 import { endRestore } from "./end-restores.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
+import { moveDangers, otherVolumeDanger } from "./switch-dangers.ts";
 import { putNewImport } from "./volume-transfers.ts";
 import { switchData } from "./volumes.ts";
 
@@ -28,7 +29,7 @@ export type UseVolumeDataInput = {
   readonly ref: string;
   /** The node that has the stale data. For replaced data it is needed only to let other volumes go back too. */
   readonly node?: string | undefined;
-  /** The other volumes that the user has agreed to take back. If absent, any may go back. */
+  /** The other volumes that the user has agreed to take back. If absent, each is a danger. */
   readonly otherVolumes?: readonly string[] | undefined;
   readonly worldOf: (state: State) => World;
   /** The names of the Docker volumes on the node that has the data. */
@@ -95,15 +96,22 @@ export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
       throw new DavitError("conflict", `${prefix}: its services also need ${missingVolume.name}, which is not there`, {
         hint: `to keep the current node, export the data and import it: davit volume export ${requestedVolume.name} --node ${node.name} | davit volume import ${volume.name}`,
       });
-    checkUserHasAgreed(
-      input,
-      volumes.filter((other) => other !== volume),
-      prefix,
-    );
+    const others = volumes.filter((other) => other !== volume);
+    checkUserHasAgreed(input, others, prefix);
     checkServicesFit(world, context.nowMs, volumes, node, prefix);
-    return requestedVolume === volume
-      ? useOldCopy(world, context, { volume, volumes, node }, prefix)
-      : useReplacedData(state, context, { volume, replaced: requestedVolume, node }, prefix);
+    const outcome =
+      requestedVolume === volume
+        ? useOldCopy(world, context, { volume, volumes, node }, prefix)
+        : useReplacedData(state, context, { volume, replaced: requestedVolume, node }, prefix);
+    const unnamed = input.otherVolumes === undefined ? others : [];
+    const left = dataNodesOf(state.volumePin.get(volume.id)).filter(
+      (id) => id !== node.id && world.presence.get(id) === "ready",
+    );
+    const dangers = [
+      ...unnamed.map(({ name }) => otherVolumeDanger(requestedVolume.name, name, node.name)),
+      ...left.flatMap((from) => moveDangers(state, { volumeIds: volumes.map(({ id }) => id), from })),
+    ];
+    return { ...outcome, dangers };
   };
 }
 

@@ -2,7 +2,6 @@
 
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
-import { newerOldCopyWarnings } from "./restore-warnings.ts";
 
 type Surroundings = {
   readonly volumes: readonly VolumeView[];
@@ -20,17 +19,12 @@ export function volumesCopiedWith(volumes: readonly VolumeView[], id: string): r
 export function promotionWarnings(volume: VolumeView, { volumes, nodes, formatAge }: Surroundings): readonly string[] {
   const { id, name, copy, backup, transfer } = volume;
   if (copy?.at === undefined) return [];
-  const warnings = volumesCopiedWith(volumes, id)
-    .filter(({ isMissing }) => isMissing !== true)
-    .map(
-      (other) =>
-        `${other.name} goes back to its second copy too, and its newer data stays as old data. To bring that back while its node answers: davit volume export ${other.name} --node ${other.nodes[0] ?? "NODE"} > old.tar, then davit volume import ${other.name} < old.tar`,
-    );
-  if (copy.isOfEarlierData === true)
-    warnings.push("that copy is from before the last import or restore, so it has none of that data");
-  if (volume.emptyOn?.includes(copy.node) === true)
-    warnings.push(`that copy is EMPTY, because ${name} had no files when it was made`);
-  warnings.push(...newerOldCopyWarnings(volume, copy.at, "the second copy"));
+  const warnings =
+    volume.isMissing === true
+      ? []
+      : volumesCopiedWith(volumes, id).map(
+          (other) => `${other.name} goes back to its second copy too, and its newer data stays as old data`,
+        );
   if (backup?.lastAt !== undefined && backup.lastAt > copy.at) {
     const isReady = nodes.some((node) => node.name === copy.node && node.presence === "ready");
     warnings.push(

@@ -51,7 +51,7 @@ export function restoreDataWarnings(
 }
 
 /** Warns of each old copy that a task has used after `time`, which is the time of the data called `source`. */
-export function newerOldCopyWarnings(
+function newerOldCopyWarnings(
   { name, oldOn = [], lastUsed = [], emptyOn = [] }: VolumeView,
   time: string | undefined,
   source: string,

@@ -64,7 +64,7 @@ test("--to changes nothing if the user declines, or if nobody can be asked", asy
   const { davit, model } = await serveShop();
   expect((await davit("backup --to /mnt/nas", { answers: ["n"] })).stderr).toContain("nothing was changed");
   expect(await davit("backup --to /mnt/nas")).toMatchObject({
-    code: EXIT.usage,
+    code: EXIT.conflict,
     stderr: expect.stringContaining("--yes"),
   });
   expect([clusterOf(model.state).backup, model.repository.opened]).toEqual([undefined, []]);

@@ -45,7 +45,7 @@ describe("davit backup", () => {
     expect(await harness.run("backup", "old")).toBe(4);
     expect(harness.stderr).toContain("--force");
     expect(readFileSync(join(cwd, "old"), "utf8")).toBe("precious");
-    expect(await harness.run("backup", "old", "--force")).toBe(0);
+    expect(await harness.run("backup", "./old", "--force")).toBe(0);
     expect((await verifyBackup(readFileSync(join(cwd, "old")))).clusterId).toBe("cluster");
   });
 

@@ -74,10 +74,10 @@ describe("davit restore", () => {
 
   test("davit restore changes nothing when the user declines or when it cannot prompt", async () => {
     const refused = prepareRestore({ answers: ["n"] });
-    expect(await refused.harness.run("restore", "b.tar.gz", "--data-dir", "data")).toBe(0);
+    expect(await refused.harness.run("restore", "b.tar.gz", "--data-dir", "data")).toBe(4);
     expect(refused.harness.stderr).toContain("nothing was changed");
     const alone = prepareRestore();
-    expect(await alone.harness.run("restore", "b.tar.gz", "--data-dir", "data")).toBe(2);
+    expect(await alone.harness.run("restore", "b.tar.gz", "--data-dir", "data")).toBe(4);
     expect(alone.harness.stderr).toContain("--yes");
     for (const { dataDir } of [refused, alone]) expect(existsSync(join(dataDir, "davit.db"))).toBe(false);
   });

@@ -52,12 +52,12 @@ test.each(SETTINGS)("after `function deploy %s`, the hint for one more variable 
   const { deploy, followHint } = await cluster({ "a.ts": HELLO, "extra.txt": "x", "site/index.html": "x" });
   await deploy("a.ts --name other --publish 9000");
   await deploy(`a.ts ${flags}`);
-  expect(await followHint(await deploy("a.ts -e NEW=1"))).toMatch(/^0: (?!.*loses)/s);
+  expect(await followHint(await deploy("a.ts -e NEW=1"))).toMatch(/^0: (?!.*would lose)/s);
   expect(await deploy(`a.ts ${flags} -e NEW=1`)).toContain("nothing to change");
 });
 
 test.each([
-  ["has dropped settings", " --data", "--keep-env NEW"],
+  ["would drop settings", " --data", "--env NEW=1"],
   ["lacks --data", "", "--env NEW=1"],
 ])("the hint of an update that %s restores all, and shows no deployed value", async (_, data, newVariable) => {
   const { deploy, followHint } = await cluster({ "a.ts": HELLO });
@@ -95,7 +95,7 @@ test.each([
   const { run, deploy, spec, succeed } = await cluster({ "a.ts": HELLO });
   await deploy(`a.ts --host a.test -e A=1 ${flags}${data}`);
   succeed();
-  await deploy(`a.ts --host a.test${data}`);
+  await deploy(`a.ts --host a.test${data} --yes`);
   expect(await deploy(`a.ts --host a.test${data}`)).toContain("nothing to change");
   expect(await run(`${rollback} --detach`)).toContain(`which the update dropped. Deploy it with ${flags} `);
   expect((await spec("a")).template.container.env["A"]).toBe("1");
@@ -130,9 +130,9 @@ test("an update without flags keeps changes by `davit service`, and follows the 
 test("an update with flags names what goes away, and asks on a terminal", async () => {
   const { deploy } = await cluster({ "a.ts": HELLO });
   await deploy("a.ts --host a.test --secret KEY=key -e A=1 --replicas 3");
-  const losses = "a loses the secret key in KEY, the variable A, 2 of 3 replicas";
-  expect(await deploy("a.ts --host a.test", { answers: ["n"] })).toMatch(new RegExp(`^1: .*${losses}`, "s"));
-  expect(await deploy("a.ts --host a.test")).toMatch(new RegExp(`^0: .*${losses}.*variables -KEY`, "s"));
+  const losses = "a would lose the secret key in KEY, the variable A, 2 of 3 replicas";
+  expect(await deploy("a.ts --host a.test", { answers: ["n"] })).toMatch(new RegExp(`^4: .*${losses}`, "s"));
+  expect(await deploy("a.ts --host a.test --yes")).toMatch(new RegExp(`^0: .*${losses}.*variables -KEY`, "s"));
   expect(await deploy("a.ts --publish 8081 --sticky")).toContain("--sticky needs --host");
 });
 
@@ -241,9 +241,9 @@ test.each([
 ])("an update that forgets `%s` names the loss", async (flags, kept, losses) => {
   const { deploy } = await cluster({ "a.ts": HELLO });
   await deploy(`a.ts --host a.test ${flags}`);
-  expect(await deploy(`a.ts --host a.test ${flags}`)).not.toContain("loses");
-  expect(await deploy(`a.ts --host a.test${kept}`)).toContain(`a loses ${losses}\n`);
-  expect(await deploy(`a.ts --host a.test${kept}`)).not.toContain("loses");
+  expect(await deploy(`a.ts --host a.test ${flags}`)).not.toContain("would lose");
+  expect(await deploy(`a.ts --host a.test${kept} --yes`)).toContain(`a would lose ${losses}\n`);
+  expect(await deploy(`a.ts --host a.test${kept}`)).not.toContain("would lose");
 });
 
 test("an update with flags names the options that a Compose file gave to a route", async () => {
@@ -252,9 +252,9 @@ test("an update with flags names the options that a Compose file gave to a route
   const { run, deploy } = await cluster({ "a.ts": HELLO, "compose.yaml": compose });
   expect(await run("deploy --detach")).toMatch(/^0: /);
   expect(await deploy("a.ts --host a.test", { answers: ["n"] })).toMatch(
-    /^1: .*loses deny and rate_limit and tls of the route a.test/s,
+    /^4: .*would lose deny and rate_limit and tls of the route a.test/s,
   );
-  expect(await deploy("a.ts --host b.test")).toContain("loses the route a.test/ with deny and");
+  expect(await deploy("a.ts --host b.test")).toContain("would lose the route a.test/ with deny and");
 });
 
 test("the hint for an update without an address has the function's present addresses", async () => {
@@ -318,4 +318,15 @@ test.each([
   write("compose.yaml", compose.replace(limit, ""));
   expect(await run("deploy --detach")).toContain("nothing to change");
   expect((await spec()).template.resources.limits.memoryBytes).toBe(mebibytes * 2 ** 20);
+});
+
+test.each([
+  ["--replicas 3", "--replicas 1"],
+  ["--max 4 --target-cpu 0.5", "--replicas 2"],
+  ["--memory 1g", "--memory 512m"],
+  ["--publish 8081", "--publish 8082"],
+])("an update from `%s` to `%s` names its change, and is no danger", async (before, after) => {
+  const { deploy } = await cluster({ "a.ts": HELLO });
+  await deploy(`a.ts --host a.test ${before}`);
+  expect(await deploy(`a.ts --host a.test ${after}`)).toMatch(/^0: (?!.*danger)/s);
 });

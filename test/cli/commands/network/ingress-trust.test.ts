@@ -21,8 +21,10 @@ test("only an admin replaces or empties the trusted list, and the nodes' routes 
   await trust(["10.0.0.2", "2001:db8::/64", "--proxy-protocol"]);
   expect(await trust([])).toContain("the PROXY protocol from 10.0.0.2, 2001:db8::/64");
   expect(await trust(["10.0.0.3/32"])).toMatch(
-    /no longer trusts 10.0.0.2, 2001:db8::.64, and no longer accepts the PROXY.*::.64 10.0.0.3.32 --proxy-protocol/s,
+    /no longer trust 10.0.0.2, 2001:db8::.64, and no longer accept the PROXY.*::.64 10.0.0.3.32 --proxy-protocol/s,
   );
+  expect(inRoutes()?.proxyProtocol).toBe(true);
+  await trust(["10.0.0.3/32", "--yes"]);
   expect(inRoutes()).toEqual({ addresses: ["10.0.0.3/32"], proxyProtocol: false });
   expect([await trust(["--none"]), inRoutes()]).toEqual([expect.stringContaining("no load balancer"), undefined]);
 });

@@ -43,7 +43,7 @@ test("a drain asks about a volume that cannot move before it moves another one",
 
 test("the removal of a drained node names the services whose data is still there, before it asks", async () => {
   const serving = await deployOnN1({ app: APP });
-  await paste(serving, "davit node drain n1 --detach");
+  await paste(serving, "davit node drain n1 --detach --yes");
   const cli = new Harness({ client: serving.client, isTerminal: true, answers: ["n"] });
   await cli.run("node", "rm", "n1");
   expect(cli.screen).toMatch(/their data is there:\s+shop_app \(shop_a\).*nothing was changed/s);
@@ -56,14 +56,14 @@ test("a drain asks about an image that the other node cannot get", async () => {
 });
 
 test.each(["drain n1 --detach", "rm n1"])(
-  "node %s asks about a service that fits nowhere else, but not in a script",
+  "node %s asks about a service that fits nowhere else, and a script needs --yes",
   async (command) => {
     const follower = { image: "web:v1", network_mode: "service:free" };
     const serving = await deployOnN1({ pinned: ON_N1, free: { image: "web:v1" }, follower });
     const output = await decline(serving, `node ${command}`);
-    expect(output).toContain("shop_pinned on n1 will stop");
+    expect(output).toContain("shop_pinned would stop");
     expect(output).not.toMatch(/shop_free|shop_follower/);
-    expect(await paste(serving, `davit node ${command}`)).toContain("shop_pinned on n1 will stop");
+    expect(await paste(serving, `davit node ${command} --yes`)).toContain("shop_pinned would stop");
   },
 );
 
@@ -87,6 +87,6 @@ test("a node is not removed while its configuration is still moving away", async
   const move = { id: asId<"volumeTransfer">("move"), volumeIds: [id], from: N1, to: N2, startedAtMs: 0 };
   backend.model.state.volumeTransfer.set(move.id, { ...move, isAutomatic: true, isLocked: true });
   const cli = new Harness({ client });
-  expect(await cli.run("node", "rm", "n1")).not.toBe(0);
+  expect(await cli.run("node", "rm", "n1", "--yes")).not.toBe(0);
   expect(cli.stderr).toContain("the files of its services have been moving");
 });

@@ -67,7 +67,7 @@ describe("scheduling", () => {
 
   test("`node drain --deadline` names tasks that fit on no other node and keeps them running until the deadline", async () => {
     const { backend, client, cli } = await shop({ passes: () => false });
-    const done = cli.run("node", "drain", "n1", "--deadline", "30s");
+    const done = cli.run("node", "drain", "n1", "--deadline", "30s", "--yes");
     await until(() => cli.stderr.includes("3 tasks left"));
     expect(await client("GET /v1/nodes/{ref}", { ref: "n1" })).toMatchObject({
       availability: "drain",
@@ -93,19 +93,20 @@ describe("scheduling", () => {
   test("`node drain` warns about services whose data is on the node, and asks for confirmation when it can prompt", async () => {
     const { backend, client, cli } = await shop({ answers: ["no", "y"] });
     backend.model.node("n2");
-    const warning =
-      "these services stop until n1 is active again, because their data is there: shop_store (shop_data)\n  to move the data first: davit node drain n1 --move-volumes; one volume: davit volume move shop_data\n";
-    expect(await cli.run("node", "drain", "n1")).toBe(0);
-    expect(cli.stderr).toBe(`${warning}nothing was changed\n`);
+    const danger = "danger: shop_store would stop, because its data is on n1: shop_data\n";
+    expect(await cli.run("node", "drain", "n1")).toBe(4);
+    expect(cli.stderr).toBe(
+      `${danger}  hint: move the data first: davit node drain n1 --move-volumes\ndavit: nothing was changed\n`,
+    );
     expect((await client("GET /v1/nodes/{ref}", { ref: "n1" })).availability).toBe("active");
     expect(await cli.run("node", "drain", "n1", "--detach")).toBe(0);
-    expect(cli.asked).toEqual(["Drain n1? [y/N] ", "Drain n1? [y/N] "]);
+    expect(cli.asked).toEqual(["Go on anyway? [y/N] ", "Go on anyway? [y/N] "]);
     expect((await client("GET /v1/nodes/{ref}", { ref: "n1" })).availability).toBe("drain");
     await client("PATCH /v1/nodes/{ref}", { ref: "n1", body: { availability: "active" } });
-    for (const [flags, options] of [[[], {}] as const, [["--yes"], { answers: [] }] as const]) {
+    for (const options of [{}, { answers: [] }]) {
       const unasked = new Harness({ client, ...options });
-      expect(await unasked.run("node", "drain", "n1", "--detach", ...flags)).toBe(0);
-      expect([unasked.stderr, unasked.asked]).toEqual([warning, []]);
+      expect(await unasked.run("node", "drain", "n1", "--detach", "--yes")).toBe(0);
+      expect([unasked.stderr, unasked.asked]).toEqual([danger, []]);
       await client("PATCH /v1/nodes/{ref}", { ref: "n1", body: { availability: "active" } });
     }
     expect(await cli.run("node", "drain", "n2", "--detach")).toBe(0);
@@ -117,27 +118,23 @@ describe("scheduling", () => {
     const { service } = backend.model.state;
     for (const record of service.values()) service.set(record.id, { ...record, idleReplicas: 0 });
     backend.run(20_000);
-    expect(await cli.run("node", "drain", "n1")).toBe(0);
-    expect(cli.stderr).toContain("because their data is there: shop_store (shop_data)");
-    expect(cli.asked).toEqual(["Drain n1? [y/N] "]);
+    expect(await cli.run("node", "drain", "n1")).toBe(4);
+    expect(cli.stderr).toContain("shop_store would stop, because its data is on n1: shop_data");
+    expect(cli.asked).toEqual(["Go on anyway? [y/N] "]);
   });
 
   test("`node rm` explains what happens to the node's data and asks for confirmation when it can prompt", async () => {
     const { backend, client, cli } = await shop({ answers: ["no", undefined] });
     const question = "Remove n1 (10.0.0.11) from the cluster? [y/N] ";
-    const advice =
-      "  to move the data first: davit node drain n1 --move-volumes\nthe tasks of shop_web on n1 will stop without a replacement: there is no other node\nnothing was changed\n";
-    expect(await cli.run("node", "rm", "n1")).toBe(0);
-    expect(cli.stderr).toBe(
-      `these services stop until the host is added again, because their data is there: shop_store (shop_data)\n${advice}`,
-    );
+    expect(await cli.run("node", "rm", "n1")).toBe(4);
+    expect(cli.stderr).toMatch(/shop_store would stop.*shop_web would stop/s);
     cli.stderr = "";
-    expect(await cli.run("node", "rm", "n1", "--volumes")).toBe(0);
-    expect(cli.stderr).toBe(`the data of these services is deleted: shop_store (shop_data)\n${advice}`);
+    expect(await cli.run("node", "rm", "n1", "--volumes")).toBe(4);
+    expect(cli.stderr).toMatch(/the data of these services is deleted: shop_store .*only data of shop_data/s);
     expect(cli.asked).toEqual([question, question]);
     expect(backend.model.state.node.size).toBe(1);
     const unasked = new Harness({ client });
-    expect(await unasked.run("node", "rm", "n1"), "scripts are not asked").toBe(0);
+    expect(await unasked.run("node", "rm", "n1", "--yes")).toBe(0);
     expect(unasked.stdout).toBe("removed n1\n");
     expect(backend.model.state.node.size).toBe(0);
   });
@@ -216,8 +213,8 @@ describe("scheduling", () => {
       /^shop_web\.1 +n1 +n2 +tasks of the same version: 1 on n1 \(not counting this task\), 0 on n2$/m,
     );
     expect(cli.stdout).toContain("shop_store stays: its volume shop_data is on one node's disk\n");
-    expect(await cli.run("rebalance")).toBe(0);
-    expect(cli.stderr).toContain("nothing was moved\n");
+    expect(await cli.run("rebalance")).toBe(4);
+    expect(cli.stderr).toContain("nothing was changed\n");
     expect(await cli.run("rebalance", "--detach")).toBe(0);
     expect((await client("GET /v1/services/{ref}", { ref: "shop_web" })).tasks).toHaveLength(2);
     backend.run(20_000);
@@ -232,8 +229,8 @@ describe("scheduling", () => {
     backend.model.availability(asId("n2"), "drain");
     backend.run(20_000);
     backend.model.availability(asId("n2"), "active");
-    expect(await alone.run("rebalance")).toBe(2);
-    expect(alone.stderr).toContain("review the plan with --dry-run, then run the command again with --yes");
+    expect(await alone.run("rebalance")).toBe(4);
+    expect(alone.stderr).toContain("check the plan, then run the command again with --yes");
     await expect(
       client("POST /v1/rebalance", { body: { moves: [{ taskId: "gone", nodeId: "n2" }] } }),
     ).rejects.toMatchObject({

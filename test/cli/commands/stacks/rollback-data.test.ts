@@ -119,7 +119,9 @@ describe("the backup before an update", () => {
       expect(code, said).toBe(0);
       return repository.updates.length;
     };
-    expect([await deploy("one"), await deploy("one", " --env A=b"), await deploy("two")]).toEqual([0, 0, 1]);
+    expect([await deploy("one"), await deploy("one", " --env A=b"), await deploy("two", " --env A=b")]).toEqual([
+      0, 0, 1,
+    ]);
   });
 });
 

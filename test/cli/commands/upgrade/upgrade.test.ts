@@ -163,8 +163,8 @@ describe("davit upgrade", () => {
 
   test("davit upgrade changes nothing without confirmation or with --dry-run", async () => {
     const machine = new CoordinatorMachine();
-    expect(await (await createUpgradeFixture(machine)).run()).toBe(2);
-    expect(await (await createUpgradeFixture(machine, ["n"])).run()).toBe(0);
+    expect(await (await createUpgradeFixture(machine)).run()).toBe(4);
+    expect(await (await createUpgradeFixture(machine, ["n"])).run()).toBe(4);
     expect(await (await createUpgradeFixture(machine)).run("--dry-run")).toBe(0);
     expect(machine.done).toEqual([]);
   });
@@ -182,7 +182,7 @@ test("davit upgrade does not prompt when everything is up to date", async () => 
   expect(machine.done).toEqual([]);
   expect(cli.stdout).toContain("the coordinator and all nodes run this version");
   knows("n2", 1);
-  expect(await run(), "there is nobody to ask").toBe(2);
+  expect(await run(), "there is nobody to ask").toBe(4);
 });
 
 test("a binary with an older schema or protocol does not replace the installed coordinator", async () => {

@@ -125,25 +125,23 @@ test("no client brings back replaced data alone while its services run, and the 
   expect(recoveryAdvice(await client("GET /v1/volumes/{ref}", { ref }), () => 0)).toContain(command);
 });
 
-test.each(["current", "older"])(
-  "`volume use` names all volumes that go back, and asks (%s coordinator)",
-  async (age) => {
-    const database = await serveDatabase();
-    const client = age === "older" ? olderCoordinator(database) : database.client;
-    const cli = new Harness({ client, answers: ["n", "y"], nowMs: database.backend.model.nowMs });
-    await cli.run("volume", "use", "shop_logs", "--node", "n2", "--detach");
-    expect(cli.stderr).toMatch(/shop_logs \(used .* ago\)\n.*shop_data \(used .* ago\)/);
-    expect(database.dataNodes()).toBe("n1,n1");
-    await cli.run("volume", "use", "shop_logs", "--node", "n2", "--detach");
-    expect(database.dataNodes()).toBe("n2,n2");
-  },
-);
+test("`volume use` names all volumes that go back, and asks", async () => {
+  const database = await serveDatabase();
+  const cli = new Harness({ client: database.client, answers: ["n", "y"], nowMs: database.backend.model.nowMs });
+  await cli.run("volume", "use", "shop_logs", "--node", "n2", "--detach");
+  expect(cli.stderr).toMatch(/shop_data \(used .* ago\) would go back/);
+  expect(database.dataNodes()).toBe("n1,n1");
+  await cli.run("volume", "use", "shop_logs", "--node", "n2", "--detach");
+  expect(database.dataNodes()).toBe("n2,n2");
+});
 
 test("the advice names the volumes that go back too, and a request that lists other ones is refused", async () => {
   const { client, dataNodes } = await serveDatabase();
   expect(recoveryAdvice(await client("GET /v1/volumes/{ref}", { ref }), () => 0)).toContain(
     "this also takes shop_logs back to the data on n2",
   );
+  const unnamed = client("POST /v1/volumes/{ref}/use", { ref, body: { node: "n2" } });
+  await expect(unnamed).rejects.toMatchObject({ kind: "other_volumes_go_back" });
   const request = client("POST /v1/volumes/{ref}/use", { ref, body: { node: "n2", otherVolumes: [] } });
   await expect(request).rejects.toThrow("shop_logs would go back");
   expect(dataNodes()).toBe("n1,n1");

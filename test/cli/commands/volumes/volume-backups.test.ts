@@ -199,7 +199,7 @@ test("`volume snapshots` lists backups, and `volume restore` asks for confirmati
     expect(cli.stdout).toMatch(/shop_data +1a2b3c4d +\S+Z +/);
   }
   const cli = new Harness({ client, answers: ["n", "y"] });
-  expect(await cli.run("volume", "restore", "shop_data")).toBe(0);
+  expect(await cli.run("volume", "restore", "shop_data")).toBe(4);
   expect(cli.stderr).toContain("nothing was changed");
   expect(await cli.run("volume", "restore", "shop_data", "--snapshot", "1a2b3c4d", "--detach"), cli.stderr).toBe(0);
   expect(backend.model.state.volumeBackup.get(id)?.run).toMatchObject({ kind: "restore", snapshot: "1a2b3c4d" });
@@ -374,7 +374,7 @@ test("if a constraint keeps the volume's service off the target node, `volume re
   await cli.run("service", "scale", "shop_store=0", "--detach");
   backend.run(60_000);
   await cli.run("volume", "adopt", "shop_data", "--node", "n3");
-  expect(cli.stderr).toContain("warning: shop_store cannot run on n3");
+  expect(cli.stderr).toContain("shop_store would stay down with its data on n3");
 });
 
 test.each([

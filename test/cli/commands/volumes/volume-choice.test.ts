@@ -94,7 +94,7 @@ test.each(["on different nodes", "both in dispute"])(
         );
     backend.model.lose(n3);
     const cli = new Harness({ client });
-    expect(await cli.run("volume", "use", "shop_data", "--node", "n2", "--detach"), cli.stderr).toBe(0);
+    expect(await cli.run("volume", "use", "shop_data", "--node", "n2", "--detach", "--yes"), cli.stderr).toBe(0);
     expect([id, logs].map((volume) => listsOf(state.volumePin.get(volume))?.nodeIds)).toEqual([[N2], [N2]]);
   },
 );

@@ -45,14 +45,15 @@ test("`node drain` lists the services that will stop because their data is on th
   backend.run(10_000);
   const [home = ""] = (await client("GET /v1/volumes/{ref}", { ref: "shop_data" })).nodes;
   const cli = new Harness({ client, answers: ["n"] });
-  expect(await cli.run("node", "drain", home)).toBe(0);
+  expect(await cli.run("node", "drain", home)).toBe(4);
   expect(cli.stderr).toContain(
-    `because their data is there: shop_store (shop_data)\n  to move the data first: davit node drain ${home} --move-volumes`,
+    `shop_store would stop, because its data is on ${home}: shop_data\n  hint: move the data first: davit node drain ${home} --move-volumes`,
   );
   expect(cli.stderr).toContain("nothing was changed");
+  backend.localImageOf = () => ({ isPresent: true, volumes: [] });
   const mover = new Harness({ client });
   const drained = mover.run("node", "drain", home, "--move-volumes", "--timeout", "24h");
-  await vi.waitFor(() => expect(backend.model.state.volumeTransfer.size).toBe(1), { timeout: 20_000 });
+  await vi.waitFor(() => expect(backend.model.state.volumeTransfer.size, mover.screen).toBe(1), { timeout: 20_000 });
   const [transfer] = backend.model.state.volumeTransfer.keys();
   await backend.mutate(completeTransfer(asId(transfer ?? "")));
   backend.run(20_000);
@@ -65,7 +66,7 @@ test("`node drain` lists the services that will stop because their data is on th
   const other = home === "n1" ? "n2" : "n1";
   expect(await back.run("node", "drain", other, "--move-volumes")).not.toBe(0);
   expect(back.stderr).toMatch(/no other node is suitable: .*draining/);
-  expect(back.stderr).toContain(`cannot drain ${other}: the data of shop_data did not move`);
+  expect(back.stderr).toContain(`shop_store would stop, because its data is on ${other}`);
   for (let turn = 0; turn < 2; turn++) {
     const forced = new Harness({ client });
     expect(await forced.run("node", "drain", other, "--move-volumes", "--yes", "--detach")).toBe(4);

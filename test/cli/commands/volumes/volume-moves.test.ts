@@ -129,8 +129,9 @@ test.each([
   // A service from before davit 0.4.0 is not tied to its folders.
   const { service } = backend.model.state;
   for (const [id, { keepsHostTies: _ties, ...untied }] of service) service.set(id, untied);
-  expect(await cli.run("volume", ...command.split(" ")), cli.stderr).toBe(0);
-  expect(cli.stderr.includes("folders of n1, which davit does not move: shop_store (/srv/files)")).toBe(isNamed);
+  expect(await cli.run("volume", ...command.split(" ")), cli.stderr).toBe(isNamed ? 4 : 0);
+  expect(cli.stderr.includes("shop_store would start without the data that it has in /srv/files on n1")).toBe(isNamed);
+  if (isNamed) expect(await cli.run("volume", ...command.split(" "), "--yes"), cli.stderr).toBe(0);
 });
 
 test("a move that is refused because of an import does not advise to cancel a move", async () => {

@@ -165,7 +165,7 @@ test("`node rm` promises no new second copy of a volume whose current data is on
 test("in a script, `node rm` also names the services that will stop", async () => {
   const cli = new Harness({ client: (await serveShop()).client });
   await cli.run("node", "rm", "n1");
-  expect(cli.stderr).toContain("these services stop until the host is added again");
+  expect(cli.stderr).toContain("shop_store would stop");
 });
 
 test("the advice to use an old copy on a removed node says to add its host first", async () => {

@@ -19,7 +19,6 @@ test("without a terminal, `volume promote` promotes the volume replica without a
   const cli = new Harness({ client });
   expect(await cli.run("volume", "promote", "shop_data")).toBe(0);
   expect(cli.stderr).toContain("what was written later is only on n1");
-  expect(cli.stderr).toContain("so davit promotes the copy");
   expect(listsOf(backend.model.state.volumePin.get(id))?.nodeIds).toEqual([N2]);
 });
 
@@ -114,7 +113,7 @@ test("`volume promote` warns if the second copy is empty, and the advice names i
   backend.model.lose(N1);
   const cli = new Harness({ client, answers: ["n"] });
   await cli.run("volume", "promote", "shop_data");
-  expect(cli.stderr).toContain("warning: that copy is EMPTY");
+  expect(cli.stderr).toContain("danger: the copy of shop_data on n2 is EMPTY");
   const volume = await client("GET /v1/volumes/{ref}", { ref: id });
   expect(recoveryAdvice(volume, () => 0)).toMatch(/^run davit volume restore .*volume promote .*but it is empty/);
 });
@@ -161,8 +160,8 @@ test("`davit status` and `volume promote` say beforehand that an intact volume g
   state.volumePin.set(id, pinFrom({ ...pin, isMissing: true }));
   state.volumeReplica.set(id, { id, volumeIds: [id, logsId], nodeId: N2, snapshotAtMs: nowMs });
   const cli = new Harness({ client, answers: ["n"] });
-  expect(await cli.run("volume", "promote", "shop_data")).toBe(0);
-  expect(cli.stderr).toMatch(/shop_logs goes back.*export shop_logs --node n1.*nothing was changed/s);
+  expect(await cli.run("volume", "promote", "shop_data")).toBe(4);
+  expect(cli.stderr).toMatch(/shop_logs would go back.*export shop_logs --node n1.*nothing was changed/s);
   expect(recoveryAdvice(await client("GET /v1/volumes/{ref}", { ref: id }), () => 0)).toContain("intact volumes");
 });
 
@@ -191,4 +190,19 @@ test("the advice for an old copy is an import if its node lacks another volume o
     volumeProblems(volume, () => 0, [volume, { ...volume, id: asId("logs"), oldOn }])[0]?.remedy;
   expect(remedyWith(["n2"])).toContain("To go back to it, run davit volume use shop_data --node n2");
   expect(remedyWith([])).toContain("To go back to it, run davit volume import shop_data");
+});
+
+test.each([
+  ["within auto_promote", { promoteMs: 3_600_000 }, 1_800_000, 0],
+  ["beyond auto_promote", { promoteMs: 60_000 }, 120_000, 4],
+  ["one sync behind", { everyMs: 3_600_000 }, 5_400_000, 0],
+  ["many syncs behind", {}, 5_400_000, 4],
+])("in a script, the promotion of a copy that is %s ends with its exit code", async (_title, copy, lagMs, code) => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  state.volume.set(id, { ...(state.volume.get(id) ?? expect.fail("no volume")), copy });
+  state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs - lagMs });
+  backend.model.lose(N1);
+  expect(await new Harness({ client }).run("volume", "promote", "shop_data")).toBe(code);
+  expect(listsOf(state.volumePin.get(id))?.nodeIds).toEqual([code === 0 ? N2 : N1]);
 });

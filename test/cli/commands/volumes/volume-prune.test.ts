@@ -189,7 +189,7 @@ test("`node rm --volumes` names the data that `volume rm --keep-data` has left, 
   backend.run(60_000);
   expect(await cli.run("volume", "rm", "shop_data", "--keep-data"), cli.stderr).toBe(0);
   expect(await cli.run("node", "rm", "n2", "--volumes")).not.toBe(0);
-  expect(cli.stderr).toContain("it may have the only data of shop_data");
+  expect(cli.stderr).toContain("n2 may have the only data of shop_data");
   const terminal = new Harness({ client, answers: ["n"] });
   await terminal.run("node", "rm", "n2", "--volumes");
   expect(terminal.stderr).toContain("the old data of removed volume shop_data");

@@ -248,7 +248,8 @@ test.each([true, false])("a rejected task does not block `volume adopt` if its v
 
 test.each([
   ["is refused while their current data is available", {}, false, "move_needed"],
-  ["is accepted if the user names the node", { node: "n2" }, false, "n2"],
+  ["is a danger if the user names only the node", { node: "n2" }, false, "other_volumes_go_back"],
+  ["is accepted if the user names them too", { node: "n2", otherVolumes: ["shop_logs"] }, false, "n2"],
   ["is refused while their node is lost", {}, true, "conflict"],
 ])("a use of replaced data that takes other volumes back to old copies %s", async (_, body, isLost, outcome) => {
   const { backend, client } = await serveShopWithReplacedData();
@@ -267,7 +268,7 @@ test("a volume that goes back to an old copy along with the named one gets a war
   await mountLogsToo(client);
   backend.run(20_000);
   const cli = new Harness({ client });
-  await cli.run("volume", "use", "shop_logs", "--node", "n2", "--detach");
+  await cli.run("volume", "use", "shop_logs", "--node", "n2", "--detach", "--yes");
   expect(cli.stderr).toMatch(/warning: shop_data has gone back to its old data too.*export shop_data --node n1/);
   const { volume, volumePin } = backend.model.state;
   const givenUp = [...volume.values()].filter(({ id }) => listsOf(volumePin.get(id))?.givenUpOn !== undefined);

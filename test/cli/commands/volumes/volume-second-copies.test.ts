@@ -37,7 +37,7 @@ test("`volume ls` shows a volume replica's age, and after the primary node is lo
   expect(await cli.run("volume", "prune")).toBe(0);
   expect(cli.stdout).toContain("there is nothing to delete");
   backend.model.lose(from);
-  expect(await cli.run("volume", "promote", "shop_data")).toBe(0);
+  expect(await cli.run("volume", "promote", "shop_data")).toBe(4);
   expect(cli.stderr).toContain(
     `the copy of shop_data on ${to} is 3 min old: what was written later is only on ${from}`,
   );

@@ -40,7 +40,7 @@ test("`volume ls` shows a volume's size on each node, and `volume prune` deletes
   const cli = new Harness({ client, answers: ["n", "y"] });
   expect(await cli.run("volume", "ls")).toBe(0);
   expect(cli.stdout).toMatch(/shop_data +local +n1, n2 \(old data\) +3.0 MiB, \? +shop_store\n/);
-  expect(await cli.run("volume", "prune", "shop_data", "--force")).toBe(0);
+  expect(await cli.run("volume", "prune", "shop_data", "--force")).toBe(4);
   expect(cli.stderr).toContain("nothing was changed");
   expect(await cli.run("volume", "prune", "shop_data", "--force", "--detach")).toBe(0);
   expect(cli.stdout).toContain("old data of shop_data on n2: ?\n");
@@ -143,4 +143,15 @@ test("a volume's outdated data cannot be deleted while a running task uses it", 
   await expect(client("DELETE /v1/volumes/{ref}/old-copies", { ref: "shop_data" })).rejects.toThrow(
     "shop_store.1 uses it",
   );
+});
+
+test("`volume rm` asks in a terminal before it deletes data, and a script goes on", async () => {
+  const { backend, client } = await serveShop();
+  await client("DELETE /v1/stacks/{name}", { name: "shop" });
+  backend.run(60_000);
+  const terminal = new Harness({ client, answers: ["n"] });
+  expect(await terminal.run("volume", "rm", "shop_data")).toBe(4);
+  expect([terminal.asked, backend.model.state.volume.size]).toEqual([["Delete the data of shop_data? [y/N] "], 1]);
+  expect(await new Harness({ client }).run("volume", "rm", "shop_data", "--detach")).toBe(0);
+  expect(backend.model.state.volume.size).toBe(0);
 });

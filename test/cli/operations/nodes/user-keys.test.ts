@@ -58,13 +58,14 @@ test("over ssh:// the request has only the public key and a socket, even with --
 test("if the primary does not find the socket, a user who declines keeps the key", async () => {
   const send = (): Promise<never> => Promise.reject(new DavitError("ssh_failed", "no key", { kind: "no_ssh_key" }));
   const keys = keysFor({ ...(await overSsh()), answers: ["n"] });
-  await expect(keys.use(REQUEST, send)).rejects.toThrow("your keys stay on this machine");
+  await expect(keys.use(REQUEST, send)).rejects.toThrow("nothing was changed");
 });
 
-test("if there is no other way, a key is sent after one yes, if --identity names it, or by a script", async () => {
-  await expect(keysFor({ env: HTTPS, answers: ["n"] }).use(REQUEST, echo)).rejects.toThrow("your keys stay on");
+test("if there is no other way, a key is sent only after one yes, or if --identity names it", async () => {
+  await expect(keysFor({ env: HTTPS, answers: ["n"] }).use(REQUEST, echo)).rejects.toThrow("nothing was changed");
+  await expect(keysFor({ env: HTTPS }).use(REQUEST, echo)).rejects.toMatchObject({ kind: "ssh_keys_sent" });
   const agreed = keysFor({ env: HTTPS, answers: ["y"] });
-  for (const keys of [agreed, agreed, keysFor({ env: HTTPS }, true), keysFor({ env: HTTPS })])
+  for (const keys of [agreed, agreed, keysFor({ env: HTTPS }, true)])
     expect(await keys.use(REQUEST, echo)).toEqual(REQUEST);
 });
 

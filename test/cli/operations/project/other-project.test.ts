@@ -217,7 +217,7 @@ test.each([true, false])("only its own project updates a site named dist (record
   expect(await deploy("blog")).toMatchObject({ code: 4, said: expect.stringContaining("add --name blog.") });
   write("shop/dist/index.html", "new");
   expect((await deploy("shop")).said).toContain("~ service fn-dist_dist");
-  expect((await deploy("shop", "store.test")).code).toBe(0);
+  expect((await deploy("shop", "shop.test --host store.test")).code).toBe(0);
 });
 
 test.each(["", 'ports: ["81:80"]'])("a script can deploy each release from a new folder (%s)", async (more) => {
