@@ -104,7 +104,7 @@ export const PARTS: readonly Part[] = [
     "test/lab/nodes/{edge,edge-outage,faults,init,init-keys,init-logins,new-docker,rate-limit,reboot,replace-host}.*",
     "test/lab/nodes/{slow-login,ssh-changes,ssh-join}.*",
     "test/lab/rollouts/{bad-versions,network-updates,rollouts,update-data,update-failures,whole-deployments}.*",
-    "test/lab/rollouts/{like-old-task,stack-dangers}.*",
+    "test/lab/rollouts/{like-old-task,outcomes,stack-dangers}.*",
     "test/lab/services/{first-deployment,one-writer,service-recovery,slow-starts}.*",
     "test/lab/upgrade/upgrade-{all-data,folders,older}.*",
     "test/lab/volumes/{configuration,data-guards,local-data,node-data,replica-volumes,volume-copies}.*",

@@ -11,6 +11,7 @@ import { withoutQuotedArguments } from "#core/base/program-name.ts";
 import { withFailureHistory } from "#core/facts/services/crash-loops.ts";
 import { MAX_LISTENING_PORTS } from "#core/facts/services/served-ports.ts";
 import { serviceNameOf, displayStateOf, taskName } from "#core/facts/services/tasks.ts";
+import { MAX_FRONT_ROUTES } from "#core/facts/stacks/front-routes.ts";
 import { CONDITION_NAMES, CONDITION_TEXTS, describeCondition } from "#core/model/nodes/node-conditions.ts";
 import type { Change, EventDraft, NodeStatus, Task, TaskStatus } from "#core/model/records.ts";
 import { MAX_IMAGE_VOLUMES } from "#core/model/services/mounts.ts";
@@ -250,6 +251,9 @@ function shortenTexts(status: TaskStatus): TaskStatus {
     ...status,
     ...(status.imageVolumes !== undefined && { imageVolumes: Object.fromEntries(volumes.slice(0, MAX_IMAGE_VOLUMES)) }),
     ...(status.listeningPorts !== undefined && { listeningPorts: status.listeningPorts.slice(0, MAX_LISTENING_PORTS) }),
+    ...(status.frontReply !== undefined && {
+      frontReply: { id: status.frontReply.id, answers: status.frontReply.answers.slice(0, MAX_FRONT_ROUTES) },
+    }),
     ...(status.hostname !== undefined && { hostname: truncate(status.hostname) }),
     ...(status.dataCheck?.changedPath !== undefined && {
       dataCheck: { changedPath: truncate(status.dataCheck.changedPath) },

@@ -37,7 +37,7 @@ import {
 import { chosenFailureActionOf } from "../model/services/update-policy.ts";
 import { findCluster, type State, versionKey } from "../model/world.ts";
 import { portFieldsOf, routedVersionOf } from "./readiness-ports.ts";
-import { routeRequestField } from "./route-request.ts";
+import { routeRequestFields } from "./route-request.ts";
 import { sentFileFields } from "./sent-files.ts";
 import { fillTemplate, type TemplateValues } from "./templates.ts";
 
@@ -120,7 +120,7 @@ export function taskAssignment(
     isJob: isJobMode(spec.mode),
     settleMs: template.settleMs,
     ...portFieldsOf(state, task, version),
-    ...routeRequestField(state, task, version),
+    ...routeRequestFields(state, task, version),
     ...leaseOf(template),
     ...drainFieldsOf(state, task, spec),
     ...((task.startCause === "update" || isSuccessor(histories, version)) &&

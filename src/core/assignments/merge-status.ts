@@ -51,6 +51,8 @@ function hasSameDetails(a: TaskStatus, b: TaskStatus): boolean {
     a.isListening === b.isListening &&
     deepEqual(a.listeningPorts, b.listeningPorts) &&
     a.routeAnswer === b.routeAnswer &&
+    deepEqual(a.frontReply, b.frontReply) &&
+    a.hasImageCheck === b.hasImageCheck &&
     a.ignoresStopSignal === b.ignoresStopSignal &&
     a.cutConnections === b.cutConnections &&
     a.hasSkippedPortWait === b.hasSkippedPortWait &&

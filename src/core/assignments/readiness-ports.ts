@@ -27,7 +27,7 @@ export function portFieldsOf(
   version: ServiceVersion,
 ): Pick<
   TaskAssignment,
-  "awaits" | "listenMs" | "expectedPorts" | "watchedPorts" | "requiredPorts" | "watchesExposedPorts"
+  "awaits" | "listenMs" | "expectedPorts" | "mustListen" | "watchedPorts" | "requiredPorts" | "watchesExposedPorts"
 > {
   const routed = routedVersionOf(state, task) ?? version;
   const withRoutes = { ...version.spec, ingress: routed.spec.ingress ?? [] };
@@ -38,10 +38,12 @@ export function portFieldsOf(
   const watchedPorts = sortedPorts([...ownPorts, ...portsOf(withRoutes)]);
   const requiredPorts = (task.requiredPorts ?? []).filter((port) => ownPorts.includes(port));
   const isFirstTask = !version.stable && task.startCause !== "update" && !isServerlessFunction(spec.template.container);
+  const replacesServer = !version.stable && task.startCause === "update" && (task.expectedPorts ?? []).length > 0;
   return {
     ...(awaits === undefined ? {} : { awaits }),
     ...(awaits !== undefined && isFirstTask && { listenMs: FIRST_LISTEN_MS }),
     ...(awaits !== undefined && task.expectedPorts !== undefined && { expectedPorts: task.expectedPorts }),
+    ...(awaits !== undefined && replacesServer && { mustListen: true }),
     ...(watchedPorts.length === 0 ? {} : { watchedPorts }),
     ...(watchedPorts.length === 0 &&
       (chosenOrderOf(spec) === undefined || awaits !== undefined) &&

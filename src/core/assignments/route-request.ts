@@ -1,10 +1,10 @@
-// Builds the request with which an update compares a new task with an old one. It is one that any crawler sends, so it
-// goes only to a route that is open to all. Pure.
+// Builds the requests with which an update compares the answers of a route before and after it. Any crawler sends such
+// requests, so they go only to routes that are open to all. Pure.
 
+import { addressOfRoute, publicRoutesOf } from "../facts/services/served-ports.ts";
 import type { RouteRequest, TaskAssignment } from "../model/assignments.ts";
 import type { IngressSpec } from "../model/network/ingress.ts";
-import type { ServiceVersion, Task } from "../model/records.ts";
-import type { ServiceSpec } from "../model/services/service-spec.ts";
+import type { RouteCheck, ServiceVersion, Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { routedVersionOf } from "./readiness-ports.ts";
 
@@ -12,28 +12,41 @@ import { routedVersionOf } from "./readiness-ports.ts";
 const CLIENT_ADDRESS = "192.0.2.1";
 const USER_AGENT = "davit-update-check";
 
-/** Returns the route with the shortest path among those that anybody can ask with HTTP/1.1. */
-export function publicRouteOf({ ingress = [] }: ServiceSpec): IngressSpec | undefined {
-  return ingress
-    .filter(({ host, protocol, redirectTo }) => !host.startsWith("*") && (protocol ?? redirectTo) === undefined)
-    .filter(({ users, allow, deny }) => (users ?? allow ?? deny) === undefined)
-    .toSorted((a, b) => a.path.length - b.path.length)[0];
-}
-
-/** `version` is the task's own. An old task gets the request of the version that replaces it. */
-export function routeRequestField(
+/** `version` is the task's own. */
+export function routeRequestFields(
   state: State,
   task: Task,
   version: ServiceVersion,
-): Pick<TaskAssignment, "routeRequest"> {
-  const { routeCheck: check } = task;
-  if (check === undefined) return {};
-  const route = publicRouteOf(((check.role === "old" && routedVersionOf(state, task)) || version).spec);
-  const role = check.role === "new" && check.isExcused ? "excused" : check.role;
-  return route === undefined ? {} : { routeRequest: { role, ...requestFor(route) } };
+): Pick<TaskAssignment, "routeRequest" | "frontRequests"> {
+  return { ...routeRequestField(state, task, version), ...frontRequestsField(state, task, version) };
 }
 
-function requestFor({ host, path, port, tls, stripPath, requestHeaders }: IngressSpec): Omit<RouteRequest, "role"> {
+/** An old task gets the request of the version that replaces it. */
+function routeRequestField(state: State, task: Task, version: ServiceVersion): Pick<TaskAssignment, "routeRequest"> {
+  const { routeCheck: check } = task;
+  if (check === undefined) return {};
+  const [route] = publicRoutesOf(((check.role === "old" && routedVersionOf(state, task)) || version).spec);
+  return route === undefined ? {} : { routeRequest: { role: roleOf(check), ...requestFor(route) } };
+}
+
+/** The answers of a task that serves already are only reported. */
+function roleOf(check: RouteCheck): RouteRequest["role"] {
+  if (check.role === "old" || check.isServing === true) return "old";
+  return check.isExcused === true ? "excused" : "new";
+}
+
+/** A task that is being replaced keeps the ports of its routes. */
+function frontRequestsField(state: State, task: Task, version: ServiceVersion): Pick<TaskAssignment, "frontRequests"> {
+  if (task.frontQuestion === undefined || task.desired !== "running") return {};
+  const { id, addresses } = task.frontQuestion;
+  const routed = routedVersionOf(state, task);
+  const routes = publicRoutesOf((routed?.templateHash === version.templateHash ? routed : version).spec);
+  const asked = routes.filter((route) => addresses.includes(addressOfRoute(route)));
+  return { frontRequests: { id, requests: asked.map((route) => ({ role: "front", ...requestFor(route) })) } };
+}
+
+function requestFor(route: IngressSpec): Omit<RouteRequest, "role"> {
+  const { host, path, port, tls, stripPath, requestHeaders } = route;
   const isStripped = stripPath === true && path !== "/";
   const headers = Object.entries({
     host,
@@ -50,6 +63,6 @@ function requestFor({ host, path, port, tls, stripPath, requestHeaders }: Ingres
     port,
     path: isStripped ? "/" : path,
     headers: Object.fromEntries(headers.filter(([, value]) => value !== "")),
-    address: `${host}${path}`,
+    address: addressOfRoute(route),
   };
 }

@@ -78,6 +78,10 @@ export type TaskAssignment = {
   readonly expectedPorts?: readonly number[];
   /** The agent sends this request to the task, and reports `routeAnswer`. */
   readonly routeRequest?: RouteRequest;
+  /** The agent sends these requests to the task, and reports `frontReply`. */
+  readonly frontRequests?: { readonly id: string; readonly requests: readonly RouteRequest[] };
+  /** Set if the task is not ready before it accepts a connection on some port, however long that takes. */
+  readonly mustListen?: true;
   /** The agent reports `isListening`. */
   readonly watchesExposedPorts?: true;
   /** The agent reports `dataCheck`. */
@@ -116,10 +120,11 @@ export type LastingHostname = { readonly name: string; readonly needsImageData?:
 
 /**
  * A GET request as the ingress would pass it on. A `new` task is not ready before it answers, and fails if it keeps
- * answering with status 500. An `excused` one only waits. The answer of an `old` one is only reported.
+ * answering with status 500. An `excused` one only waits. The answers of an `old` and a `front` one are only
+ * reported.
  */
 export type RouteRequest = {
-  readonly role: "old" | "new" | "excused";
+  readonly role: "old" | "new" | "excused" | "front";
   readonly port: number;
   readonly path: string;
   readonly headers: Readonly<Record<string, string>>;

@@ -67,6 +67,8 @@ export const FIRST_PROTOCOL = {
   pauseReports: 11,
   /** Agents back up folders of their host, share a moment, restore data for a rebuild, and read single files. */
   clusterBackups: 11,
+  /** Agents request the routes of a task while a service behind it is updated. */
+  frontQuestions: 12,
   /** The coordinator finds dangers, records the branch of a deployment, and can keep services that a file lacks. */
   dangers: 12,
 } as const;

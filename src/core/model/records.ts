@@ -395,6 +395,7 @@ export type Task = {
   /** The TCP ports on which the service's earlier tasks listened. Empty for a worker, and absent if that is unknown. */
   readonly expectedPorts?: readonly number[];
   readonly routeCheck?: RouteCheck;
+  readonly frontQuestion?: FrontQuestion;
   /** For a migration: how often it is restarted. After that it is not replaced, and waits for the next deployment. */
   readonly maxRestarts?: number;
   /** This many of its first attempts do not count if they fail, because a service that it calls was being updated. */
@@ -417,12 +418,19 @@ export type Task = {
 };
 
 /**
- * In an update, a new task must answer a request of its route if an old one does. While it `isExcused`, a service that
- * it may call is starting, and status 500 is no failure.
+ * In an update, a new task must answer a request of its route if an old one does. While it `isExcused`, it only waits:
+ * an old task still serves, or a service that it may call is starting. While it `isServing`, it gets requests although
+ * it has not answered so.
  */
 export type RouteCheck =
   | { readonly role: "old" }
-  | { readonly role: "new"; readonly oldTaskId: TaskId; readonly isExcused?: true };
+  | { readonly role: "new"; readonly oldTaskId: TaskId; readonly isExcused?: true; readonly isServing?: true };
+
+/** The routes that a task is asked for, because a service behind it is updated. A new `id` needs new answers. */
+export type FrontQuestion = { readonly id: string; readonly addresses: readonly string[] };
+
+/** `status` is 0 if there was no answer. `isLasting`: it has been 500 for as long as an update allows. */
+export type FrontAnswer = { readonly address: string; readonly status: number; readonly isLasting?: true };
 
 /** `replica` is a number or, for a global service, the name of a node. */
 export type KeptHostname = { readonly service: string; readonly replica: string; readonly hostname: string };
@@ -464,6 +472,10 @@ export type TaskStatus = {
   readonly listeningPorts?: readonly number[];
   /** The HTTP status of the last request for its `routeCheck`, or 0 if there was no answer. */
   readonly routeAnswer?: number;
+  /** The last answers to the `frontQuestion` with this ID. */
+  readonly frontReply?: { readonly id: string; readonly answers: readonly FrontAnswer[] };
+  /** Set once the health check of its image has passed. */
+  readonly hasImageCheck?: true;
   /** Set while the stopping task ignores its stop signal, and is not about to be killed. */
   readonly ignoresStopSignal?: true;
   /** How many connections were still in use when its time for them had ended. */

@@ -86,7 +86,7 @@ function describeTaskEdit(step: Extract<Step, { kind: "resize" | "excuse" | "rou
     case "excuse":
       return `attempt ${step.attempts} of ${name} may fail, because a service that it calls is being updated`;
     case "routeCheck":
-      return `${name} gets ${step.check === undefined ? "no more" : "test"} requests of its route`;
+      return `${name} gets ${("question" in step ? step.question : step.check) === undefined ? "no more" : "test"} requests of its route`;
   }
 }
 

@@ -16,6 +16,7 @@ import { planJob } from "./jobs/job.ts";
 import { isBrieflyInterrupted } from "./rollout/by-site.ts";
 import { cancelUnsafeStops, keepWorkingTasks } from "./rollout/cancel-stops.ts";
 import { planDeployments } from "./rollout/deployments.ts";
+import { planFrontQuestions } from "./rollout/fronts.ts";
 import { planRollout } from "./rollout/rollout.ts";
 import {
   isCurrentRollout,
@@ -206,6 +207,7 @@ function planService(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRunTim
   stopSurplusTasks(builder, snapshot, slotSets);
   planWeights(builder, snapshot);
   builder.steps.push(...planRouteChecks(builder.view, snapshot));
+  if (tasks.some(({ record, isActive }) => isActive && record.frontQuestion)) planFrontQuestions(builder, snapshot);
   // A rollout advances only if nothing else was planned, because new steps become visible only in the next pass.
   if (builder.steps.length === stepCountBefore) planRollout(builder, snapshot, countedSlots, taskSets);
 }

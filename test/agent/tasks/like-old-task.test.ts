@@ -90,6 +90,16 @@ describe("a task that replaces one without a route", () => {
     expect((await after(60_000))?.reason).toBe(reason);
   });
 
+  test.each<[string, Partial<AgentWorld>, true | undefined]>([
+    ["opens no port", {}, undefined],
+    ["listens only on its loopback address", { listeners: ["127.0.0.1:8000"] }, undefined],
+    ["never accepts", { listeners: ["any:8000"], accepts: false }, undefined],
+    ["has closed only one of two ports", { listeners: ["any:9100"] }, true],
+  ])("in an update, is ready in the end only if it serves some port: it %s", async (_, setup, healthy) => {
+    const { after } = await started({ ...expecting(8000, 9100), mustListen: true }, setup, [8000]);
+    expect((await after(500_000))?.healthy).toBe(healthy);
+  });
+
   test("gets no connection if it has a health check in its image", async () => {
     const world = await new AgentWorld().start();
     const task = taskAssignmentOf(1, expecting(8000));
@@ -139,16 +149,20 @@ describe("a task that replaces one with a route", () => {
     expect(await after(120_000)).toMatchObject({ state: "running", attempt: 2, healthy: false });
   });
 
-  test.each([
-    [503, "status 503"],
-    [0, "no answer"],
-  ])("goes on with a warning after 20 s of the answer %i", async (status, text) => {
+  test.each([503, 0])("gets requests after 20 s of the answer %i, and goes on reporting it", async (status) => {
     const { world, after } = await started(asking("new"), answering(status));
     expect((await after(19_000))?.healthy).toBeUndefined();
-    expect(await after(1_200)).toMatchObject({ healthy: true, reason: expect.stringContaining(text) });
-    await world.assign(taskAssignmentOf(1, ROUTED));
-    expect((await after(30_000))?.reason).toContain(text);
-    expect((await after(900_000))?.reason).toBe("");
+    expect(await after(1_200)).toMatchObject({ healthy: true, routeAnswer: status });
+    await world.assign(taskAssignmentOf(1, asking("old")));
+    world.routeStatus = 200;
+    expect((await after(6_000))?.routeAnswer).toBe(200);
+  });
+
+  test("beside an old task, is ready within a second of its first good answer, however late", async () => {
+    const { world, after } = await started(asking("excused"), answering(503));
+    expect((await after(300_000))?.healthy).toBeUndefined();
+    world.routeStatus = 200;
+    expect((await after(1_000))?.healthy).toBe(true);
   });
 
   test("gets its 20 s only after the service that it calls has started", async () => {
@@ -171,5 +185,30 @@ describe("a task that replaces one with a route", () => {
     expect(await after(100)).toMatchObject({ healthy: true, routeAnswer: 200 });
     world.routeStatus = 500;
     expect(await after(60_000)).toMatchObject({ healthy: true, routeAnswer: 500, reason: "" });
+  });
+});
+
+describe("a task in front of an update", () => {
+  const request = (address: string) => ({ role: "front", port: 80, path: "/", headers: {}, address }) as const;
+  const asking = (id: string) => ({ ...ROUTED, frontRequests: { id, requests: ["a.test/", "b.test/"].map(request) } });
+
+  test("reports status 500 as lasting after 20 s in a row, and stays healthy", async () => {
+    const { world, after } = await started(asking("1"), { listeners: ["any:80"], routeStatus: 502 });
+    await after(60_000);
+    world.routeStatus = 500;
+    const answers = ["a.test/", "b.test/"].map((address) => ({ address, status: 500 }));
+    expect((await after(19_000))?.frontReply).toEqual({ id: "1", answers });
+    const lasting = { answers: [{ isLasting: true }, { isLasting: true }] };
+    expect(await after(2_500)).toMatchObject({ healthy: true, frontReply: lasting });
+  });
+
+  test("asks anew for another question, and forgets its answers with the last one", async () => {
+    const { world, after } = await started(asking("1"), { listeners: ["any:80"], routeStatus: 500 });
+    await after(30_000);
+    await world.assign(taskAssignmentOf(1, asking("2")));
+    expect((await after(1))?.frontReply?.answers[0]).toEqual({ address: "a.test/", status: 500 });
+    await world.assign(taskAssignmentOf(1, ROUTED));
+    const count = world.routeRequestCount;
+    expect([(await after(60_000))?.frontReply, world.routeRequestCount]).toEqual([undefined, count]);
   });
 });

@@ -118,7 +118,7 @@ test("a worker's update waits for no port, and its crash after 3 s fails a scrip
   open("worker");
   const worker = (script: string) => ({ image: image("gunicorn"), command: ["sh", "-c", script], init: true });
   await deploy({ worker: worker("exec sleep 100000") });
-  expect(await deploy({ worker: worker("sleep 3; exit 3") }, 6)).toContain("for an early crash of worker_worker");
+  expect(await deploy({ worker: worker("sleep 3; exit 3") }, 6)).toContain("watching worker_worker for an early crash");
 });
 
 test("the command names a request that it has cut, which x-davit.drain would have let finish", async () => {

@@ -42,6 +42,7 @@ export function planAgent(input: PlanInput): AgentPlan {
     if (plan.probe !== undefined) probes.push(plan.probe);
     if (plan.portTarget !== undefined) portTargets.push(plan.portTarget);
     if (plan.routeTarget !== undefined) routeTargets.push(plan.routeTarget);
+    routeTargets.push(...(plan.frontTargets ?? []));
     if (!plan.isConverged) unconvergedTaskIds.add(taskId);
     addOperations(plan.operations);
     replanAtMs = Math.min(replanAtMs, plan.wakeAtMs ?? Infinity);

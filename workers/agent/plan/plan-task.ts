@@ -32,6 +32,7 @@ import { holdWaitReason } from "./plan-hold.ts";
 import { leaseWaitReason, clearLeaseExpiryIfRenewed, leaseExpiresAtMs, planLeaseExpiryStops } from "./plan-lease.ts";
 import { withoutOutage } from "./plan-outage.ts";
 import { planPrepare } from "./plan-prepare.ts";
+import { planFrontRequests } from "./readiness/front-answers.ts";
 import { probeOf, evaluateHealth, withCheckResult } from "./readiness/health.ts";
 import { watchFailingStart } from "./readiness/hung-start.ts";
 import { planReadiness } from "./readiness/plan-readiness.ts";
@@ -53,6 +54,7 @@ export type TaskPlan = {
   readonly probe?: ProbeTarget;
   readonly portTarget?: PortTarget;
   readonly routeTarget?: RouteTarget;
+  readonly frontTargets?: readonly RouteTarget[];
   readonly wakeAtMs?: number;
   /** True if the task matches its assignment, or has reported why it cannot. */
   readonly isConverged: boolean;
@@ -511,8 +513,9 @@ function planHealth(
       isConverged: false,
     };
   }
-  const plan = planReadiness(input, assignment, withCheckResult(run, health), container, health);
-  return { operations: [], isConverged: true, ...probeOf(assignment, plan.run, container), ...plan };
+  const { run: asked, frontTargets } = planFrontRequests(input, assignment, withCheckResult(run, health), container);
+  const plan = planReadiness(input, assignment, asked, container, health);
+  return { operations: [], isConverged: true, frontTargets, ...probeOf(assignment, plan.run, container), ...plan };
 }
 
 function currentContainer(run: TaskRun, containers: readonly ObservedContainer[]): ObservedContainer | undefined {

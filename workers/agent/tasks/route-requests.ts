@@ -3,28 +3,39 @@
 
 import { deepEqual } from "#core/base/canonical.ts";
 import { reasonOf } from "#core/base/errors.ts";
-import { isGoodAnswer, SERVER_ERROR_STATUS } from "#core/facts/services/served-ports.ts";
+import {
+  describeStatus,
+  isGoodAnswer,
+  ROUTE_ANSWER_WAIT_MS,
+  SERVER_ERROR_STATUS,
+} from "#core/facts/services/served-ports.ts";
+import { DEFAULT_PROGRESS_DEADLINE_MS } from "#core/model/services/update-policy.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { RouteAnswer, RouteTarget } from "../plan/base/types.ts";
-import { ROUTE_ANSWER_WAIT_MS } from "../plan/readiness/route-answer.ts";
 
-const MIN_INTERVAL_MS = { new: 100, excused: 1_000, old: 5_000 } as const;
+const MIN_INTERVAL_MS = { new: 100, excused: 100, front: 250, old: 5_000 } as const;
 /** Held requests wait for a program that is starting, and so for the next request. */
 const STARTING_INTERVAL_MS = 1_000;
 const MAX_INTERVAL_MS = 60_000;
 
-type Answer = Omit<RouteAnswer, "ageMs">;
+type Answer = Omit<RouteAnswer, "ageMs" | "unchangedMs">;
 
 /** Sends one request, and never rejects. */
 export type SendRouteRequest = (target: RouteTarget, timeoutMs: number) => Promise<Answer>;
 
-type Series = { readonly target: RouteTarget; readonly startedAtMs: number; timer?: Timer; last?: RouteAnswer };
+type Series = {
+  readonly target: RouteTarget;
+  readonly startedAtMs: number;
+  changedAtMs?: number;
+  timer?: Timer;
+  last?: RouteAnswer;
+};
 
 export class RouteRequests {
   readonly #send: SendRouteRequest;
   readonly #clock: Clock;
   readonly #onAnswer: () => void;
-  readonly #seriesByContainer = new Map<string, Series>();
+  readonly #seriesByKey = new Map<string, Series>();
 
   constructor(send: SendRouteRequest, clock: Clock, onAnswer: () => void) {
     this.#send = send;
@@ -33,21 +44,21 @@ export class RouteRequests {
   }
 
   answerOf(target: RouteTarget): RouteAnswer | undefined {
-    const series = this.#seriesByContainer.get(target.containerId);
+    const series = this.#seriesByKey.get(keyOf(target));
     return deepEqual(series?.target, target) ? series?.last : undefined;
   }
 
   /** Asks these targets and no others. A target that has changed starts over. */
   sync(targets: readonly RouteTarget[]): void {
-    for (const [id, series] of this.#seriesByContainer) {
+    for (const [id, series] of this.#seriesByKey) {
       if (targets.some((target) => deepEqual(target, series.target))) continue;
       series.timer?.cancel();
-      this.#seriesByContainer.delete(id);
+      this.#seriesByKey.delete(id);
     }
     for (const target of targets) {
-      if (this.#seriesByContainer.has(target.containerId)) continue;
+      if (this.#seriesByKey.has(keyOf(target))) continue;
       const series: Series = { target, startedAtMs: this.#clock.bootMs() };
-      this.#seriesByContainer.set(target.containerId, series);
+      this.#seriesByKey.set(keyOf(target), series);
       void this.#ask(series);
     }
   }
@@ -55,18 +66,26 @@ export class RouteRequests {
   async #ask(series: Series): Promise<void> {
     const { target, startedAtMs } = series;
     const leftMs = startedAtMs + ROUTE_ANSWER_WAIT_MS - this.#clock.bootMs();
-    const answer = await this.#send(target, Math.max(leftMs, ROUTE_ANSWER_WAIT_MS / 2));
-    if (this.#seriesByContainer.get(target.containerId) !== series) return;
-    series.last = { ...answer, ageMs: this.#clock.bootMs() - startedAtMs };
+    const timeoutMs = leftMs > 0 ? Math.max(leftMs, ROUTE_ANSWER_WAIT_MS / 2) : ROUTE_ANSWER_WAIT_MS;
+    const answer = await this.#send(target, timeoutMs);
+    if (this.#seriesByKey.get(keyOf(target)) !== series) return;
+    const nowMs = this.#clock.bootMs();
+    if (series.last?.status !== answer.status) series.changedAtMs = nowMs;
+    series.last = { ...answer, ageMs: nowMs - startedAtMs, unchangedMs: nowMs - (series.changedAtMs ?? nowMs) };
     series.timer = this.#clock.after(intervalMsAfter(target, series.last), () => void this.#ask(series));
     this.#onAnswer();
   }
 }
 
-function intervalMsAfter({ request: { role } }: RouteTarget, { status, ageMs }: RouteAnswer): number {
-  const isStarting = status !== SERVER_ERROR_STATUS && !isGoodAnswer(status) && ageMs < ROUTE_ANSWER_WAIT_MS;
+function keyOf({ containerId, request: { role, address } }: RouteTarget): string {
+  return role === "front" ? `${containerId} ${address}` : containerId;
+}
+
+function intervalMsAfter({ request: { role } }: RouteTarget, { status, ageMs, unchangedMs }: RouteAnswer): number {
+  const isStarting = status !== SERVER_ERROR_STATUS && !isGoodAnswer(status) && ageMs < DEFAULT_PROGRESS_DEADLINE_MS;
   const grownMs = Math.min(Math.round(ageMs / 4), isStarting ? STARTING_INTERVAL_MS : MAX_INTERVAL_MS);
-  const untilLimitMs = role === "new" && ageMs < ROUTE_ANSWER_WAIT_MS ? ROUTE_ANSWER_WAIT_MS - ageMs : Infinity;
+  const countedMs = { new: ageMs, front: unchangedMs, excused: Infinity, old: Infinity }[role];
+  const untilLimitMs = countedMs < ROUTE_ANSWER_WAIT_MS ? ROUTE_ANSWER_WAIT_MS - countedMs : Infinity;
   return Math.max(MIN_INTERVAL_MS[role], Math.min(grownMs, untilLimitMs));
 }
 
@@ -81,7 +100,7 @@ export const sendRouteRequest: SendRouteRequest = async ({ address, request }, t
       decompress: false,
       keepalive: false,
     });
-    return { status, text: `status ${status}` };
+    return { status, text: describeStatus(status) };
   } catch (error) {
     const isTimeout = error instanceof Error && error.name === "TimeoutError";
     return { status: 0, text: isTimeout ? "no answer" : `no answer (${reasonOf(error).slice(0, 100)})` };

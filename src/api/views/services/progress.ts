@@ -11,8 +11,8 @@ import { currentVersion } from "#core/facts/services/current-version.ts";
 import { unmetDependency } from "#core/facts/services/dependencies.ts";
 import { failedTaskOfRollback, servicesLeftUpdated } from "#core/facts/services/failed-update.ts";
 import { CLEAN_EXIT_RESTART_HINT } from "#core/facts/services/restarts.ts";
-import { isPaused } from "#core/facts/services/rollouts.ts";
-import { formatPorts } from "#core/facts/services/served-ports.ts";
+import { awaitsFronts, isPaused } from "#core/facts/services/rollouts.ts";
+import { describeStatus, formatPorts, servesWithErrors } from "#core/facts/services/served-ports.ts";
 import {
   failedAttempts,
   hasAttemptsLeft,
@@ -29,6 +29,7 @@ import {
   PERSISTENT_FAILURE_ATTEMPTS,
   taskName,
 } from "#core/facts/services/tasks.ts";
+import { describeFront } from "#core/facts/stacks/front-routes.ts";
 import { certificateName } from "#core/model/network/ingress.ts";
 import type { Service, Task, TaskStatus } from "#core/model/records.ts";
 import { isRunSkipped } from "#core/model/scale.ts";
@@ -46,6 +47,8 @@ import { leavingOutcome, mixtureField, undoneOutcome } from "./deployment-progre
 import { jobProgress } from "./job-progress.ts";
 import { summarizeService } from "./service-views.ts";
 import { updateNotesOf } from "./update-notes.ts";
+
+const OLD_TASKS_STOP = "waiting for old tasks to stop";
 
 type Outcome = Pick<
   ProgressView,
@@ -288,7 +291,9 @@ function serviceOutcome(
     rollout.toVersion === service.version &&
     rollout.forceUpdateCount === service.forceUpdateCount;
   const rolloutOutcome = isCurrentRollout
-    ? (pausedOutcome(summary, rollout) ?? sideBySideOutcome(summary, rollout, waitMonitor))
+    ? (pausedOutcome(summary, rollout) ??
+      frontOutcome(world.state, rollout) ??
+      sideBySideOutcome(summary, rollout, waitMonitor))
     : undefined;
   if (rolloutOutcome !== undefined) return rolloutOutcome;
   const isIncomplete = isYetToComplete(world.state, summary);
@@ -378,6 +383,15 @@ function pausedOutcome({ service }: ServiceSummary, rollout: Rollout): Outcome |
   if (isResumePending(service, rollout))
     return { state: "converging", done: false, ok: true, message: "the rollout is about to resume" };
   return { state: "paused", done: true, ok: false, message: rollout.message };
+}
+
+/** An update is not done before the routes in front of it answer as before, whatever its monitor time is. */
+function frontOutcome(state: State, rollout: Rollout): Outcome | undefined {
+  const [route] = rollout.fronts?.routes ?? [];
+  if (route === undefined || !awaitsFronts(rollout)) return undefined;
+  const isAsked = rollout.fronts?.askedAgainAtMs !== undefined;
+  const message = isAsked ? `waiting for a route in front of it: ${describeFront(state, route)}` : OLD_TASKS_STOP;
+  return { state: "converging", done: false, ok: true, message };
 }
 
 /** Whether a paused rollout has a pending resume request. */
@@ -570,6 +584,8 @@ function waitingMessage(
     const status = world.state.taskStatus.get(task.id);
     if (hasFailed(status) && status !== undefined && status.reason !== "")
       return `${taskName(task, world.state)}: ${status.reason}`;
+    if (servesWithErrors(task))
+      return `${taskName(task, world.state)} gets requests, but its route gives ${describeStatus(status?.routeAnswer ?? 0)}, unlike on the old task`;
   }
   const rollout = world.state.rollout.get(service.id);
   if (rollout?.isBlocked === true) return rollout.message;
@@ -582,7 +598,7 @@ function waitingMessage(
     return `waiting for a task to listen on ${formatPorts(awaitedPorts)}`;
   const hasOldTasks =
     activeTasks.length > desiredTaskCount || tasks.some((task) => isStopping(task) && mayHaveContainer(world, task));
-  if (updatedCount >= desiredTaskCount && hasOldTasks) return "waiting for old tasks to stop";
+  if (updatedCount >= desiredTaskCount && hasOldTasks) return OLD_TASKS_STOP;
   const hasOutdatedTasks = activeTasks.some((task) => !isTaskUpToDate(world.state, service, version, task));
   return describeCount(updatedCount, desiredTaskCount, hasOutdatedTasks ? "updated" : "healthy");
 }

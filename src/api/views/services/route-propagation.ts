@@ -5,6 +5,8 @@
 import type { ProgressView } from "#contract/cluster/system.ts";
 import { hasHttpRoutes, type NodeDelivery, routeDelivery, awaitedRoute } from "#core/facts/network/route-delivery.ts";
 import { nodesWithOutdatedRoutes } from "#core/facts/nodes/nodes.ts";
+import { specOf } from "#core/facts/services/current-version.ts";
+import { progressDeadlineMs } from "#core/facts/services/rollouts.ts";
 import type { Service } from "#core/model/records.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import type { World } from "#core/model/world.ts";
@@ -33,6 +35,7 @@ export class RoutePropagation {
   readonly #firstDone = new Map<string, Pick<WorldSnapshot, "revision" | "nowMs">>();
   /** The services whose routes have reached all nodes. A node may lag again later, because of another service. */
   readonly #propagated = new Set<string>();
+  readonly #portAwaitedSinceMs = new Map<string, number>();
   #startedAtMs: number | undefined;
   #isWaiting = false;
 
@@ -60,7 +63,13 @@ export class RoutePropagation {
     }
     if (this.#propagated.has(view.serviceId)) return view;
     const route = awaitedRoute(world, service, this.#startedAtMs ?? nowMs);
-    if (route !== undefined) return { ...view, state: "converging", done: false, message: `waiting for ${route}` };
+    if (route !== undefined) {
+      const awaitedSinceMs = this.#portAwaitedSinceMs.get(view.serviceId) ?? nowMs;
+      this.#portAwaitedSinceMs.set(view.serviceId, awaitedSinceMs);
+      return nowMs - awaitedSinceMs < progressDeadlineMs(specOf(world.state, service).update)
+        ? { ...view, state: "converging", done: false, message: `waiting for ${route}` }
+        : { ...view, state: "converging", ok: false, message: route };
+    }
     const firstDone = this.#firstDone.get(view.serviceId) ?? { revision, nowMs };
     this.#firstDone.set(view.serviceId, firstDone);
     const nodes = routeDelivery(world, service, firstDone.revision);
@@ -77,7 +86,7 @@ function needsRoutes({ mode, idleReplicas, stopped }: Service, { done, ok, healt
 }
 
 /**
- * HTTP routes wait for a slow node without a limit, so the command's --timeout decides. Other waits take as long as
+ * HTTP routes wait for a slow node without a limit, unless the command has --timeout. Other waits take as long as
  * that for the removal of a task from the routes.
  */
 function withDelivery(

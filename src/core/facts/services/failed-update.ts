@@ -6,7 +6,7 @@ import type { State } from "../../model/world.ts";
 import { deploymentOf } from "../cluster/deployments.ts";
 import { hasFailed } from "./tasks.ts";
 
-/** Returns the newest task of the failed version that has failed, or else one that was stopped before it was ready. */
+/** Returns the newest task of the failed version that has failed, or else one that has run. */
 export function failedTaskOfRollback(state: State, { id, isAutoRollback, previousVersion }: Service): Task | undefined {
   if (isAutoRollback !== true) return undefined;
   const tasks = [...state.task.values()]
@@ -16,7 +16,8 @@ export function failedTaskOfRollback(state: State, { id, isAutoRollback, previou
     .sort((a, b) => a.createdAtMs - b.createdAtMs);
   return (
     tasks.findLast((task) => hasFailed(state.taskStatus.get(task.id))) ??
-    tasks.findLast((task) => state.taskStatus.get(task.id)?.lastOutput !== undefined)
+    tasks.findLast((task) => state.taskStatus.get(task.id)?.lastOutput !== undefined) ??
+    tasks.findLast((task) => state.taskStatus.get(task.id)?.startedAtMs !== undefined)
   );
 }
 

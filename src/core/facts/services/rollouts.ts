@@ -48,6 +48,11 @@ export function runsBothVersions(rollout: Rollout | undefined): rollout is Rollo
   return phase === "trial" || phase === "switched";
 }
 
+/** Whether the update has replaced its tasks, and a route in front of it has yet to answer as before. */
+export function awaitsFronts(rollout: Rollout | undefined): boolean {
+  return rollout?.fronts !== undefined && ["watching", "switched"].includes(phaseOf(rollout));
+}
+
 /** Whether the rollout is in progress, even if paused. */
 export function isInProgress(rollout: Rollout): boolean {
   return IN_PROGRESS_STATES.has(rollout.state);

@@ -1,7 +1,8 @@
 // Derives the container ports that a service's routes and published ports lead to, and reads what agents report about
 // them. Pure.
 
-import type { TaskStatus } from "../../model/records.ts";
+import type { IngressSpec } from "../../model/network/ingress.ts";
+import type { Task, TaskStatus } from "../../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 
 /** This many published ports in a row are a range. Programs such as FTP servers open these ports only on demand. */
@@ -22,7 +23,7 @@ export function portMappingsOf({ mode, template, ingress = [] }: ServiceSpec): r
   const tcpPorts = template.ports.filter(({ protocol }) => protocol === "tcp");
   const rangePorts = portsInRanges(sortedPorts(tcpPorts.map(({ target }) => target)));
   return [
-    ...ingress.map(({ host, path, port }) => ({ address: `${host}${path}`, port })),
+    ...ingress.map((route) => ({ address: addressOfRoute(route), port: route.port })),
     ...tcpPorts
       .filter(({ target }) => !rangePorts.has(target))
       .map(({ published: { from, to }, hostIp = "", target }) => ({
@@ -57,6 +58,30 @@ export function formatPorts(ports: readonly number[]): string {
 
 /** The status with which programs answer when their own code has failed. Other errors may be a maintenance page. */
 export const SERVER_ERROR_STATUS = 500;
+
+/** Programs that listen early answer with errors for some seconds. Requests are held for longer than this. */
+export const ROUTE_ANSWER_WAIT_MS = 20_000;
+
+/** Returns the routes that anybody can ask with HTTP/1.1, the shortest path first. */
+export function publicRoutesOf({ ingress = [] }: ServiceSpec): readonly IngressSpec[] {
+  return ingress
+    .filter(({ host, protocol, redirectTo }) => !host.startsWith("*") && (protocol ?? redirectTo) === undefined)
+    .filter(({ users, allow, deny }) => (users ?? allow ?? deny) === undefined)
+    .toSorted((a, b) => a.path.length - b.path.length);
+}
+
+export function addressOfRoute({ host, path }: IngressSpec): string {
+  return `${host}${path}`;
+}
+
+export function describeStatus(status: number): string {
+  return status === 0 ? "no answer" : `status ${status}`;
+}
+
+/** Whether the task gets requests although it does not answer its route as the old task did. Its update is not done. */
+export function servesWithErrors({ routeCheck }: Task): boolean {
+  return routeCheck?.role === "new" && routeCheck.isServing === true;
+}
 
 /** Whether a task's `routeAnswer` shows that it serves. */
 export function isGoodAnswer(status: number): boolean {

@@ -11,7 +11,7 @@ import { isStoredAsLost } from "../nodes/nodes.ts";
 import { findFailedAttempt, servicesAwaiting, upToDateTasks } from "../services/completion.ts";
 import { currentVersion } from "../services/current-version.ts";
 import { deploymentKey, runsOf } from "../services/jobs.ts";
-import { currentRolloutOf, isPausedByFailure } from "../services/rollouts.ts";
+import { awaitsFronts, currentRolloutOf, isPausedByFailure } from "../services/rollouts.ts";
 import { type TaskLookup, taskLookupOf } from "../services/task-lookup.ts";
 import { failedAttempts, isCompleted, isTaskUpToDate, PERSISTENT_FAILURE_ATTEMPTS } from "../services/tasks.ts";
 
@@ -58,6 +58,7 @@ function mendedVersionOf(state: State, awaited: VersionRef): VersionRef {
 function rolloutResultOf(state: State, service: Service, rollout: Rollout, tasksOf: TaskLookup): ChangeResult {
   if (isPausedByFailure(rollout))
     return (service.rolloutRequest?.resumes ?? 0) > (rollout.handledRequests?.resumes ?? 0) ? "running" : "failed";
+  if (awaitsFronts(rollout)) return "running";
   if (rollout.state === "switched") return "monitored";
   if (["watching", "completed", "rolled_back"].includes(rollout.state))
     return endedResultOf(state, service, rollout, tasksOf);

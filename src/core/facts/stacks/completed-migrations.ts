@@ -19,6 +19,14 @@ export function migrationWarnings(
   state: State,
   services: readonly Pick<Service, "id" | "version">[],
 ): readonly string[] {
+  const undo = dataRollbackAdvice(state, state.service.get(services[0]?.id ?? "")?.stack);
+  return migrationsSince(state, services).map(
+    (name) => `the migration ${name} has run, and its changes to the data stay${undo === undefined ? "" : `. ${undo}`}`,
+  );
+}
+
+/** Returns their names. The arguments are those of `migrationWarnings`. */
+export function migrationsSince(state: State, services: readonly Pick<Service, "id" | "version">[]): readonly string[] {
   const names = services.flatMap(({ id, version }) => {
     const [service, target] = [state.service.get(id), state.serviceVersion.get(versionKey(id, version))];
     if (service === undefined || target === undefined) return [];
@@ -35,8 +43,5 @@ export function migrationWarnings(
       .filter((one) => withCompletedVersions(state, one).completedVersions?.some((number) => isNewer(one, number)))
       .map(({ name }) => name);
   });
-  const undo = dataRollbackAdvice(state, state.service.get(services[0]?.id ?? "")?.stack);
-  return [...new Set(names)].map(
-    (name) => `the migration ${name} has run, and its changes to the data stay${undo === undefined ? "" : `. ${undo}`}`,
-  );
+  return [...new Set(names)];
 }

@@ -19,6 +19,11 @@ export type Rollout = {
   readonly message: string;
   /** The TCP ports on which the new tasks must listen, because the old ones served their clients. */
   readonly requiredPorts?: readonly number[];
+  /**
+   * The routes of other services that must work after the update as they did before, until they have. `askedAgainAtMs`
+   * is set once the old tasks are gone.
+   */
+  readonly fronts?: { readonly routes: readonly FrontRoute[]; readonly askedAgainAtMs?: WallMs };
   /** Set if all tasks had `fromVersion` and were healthy when the rollout began. */
   readonly wasHealthy?: true;
   /** Set once a failed version may have changed the data. Later rollouts keep it until one of them has succeeded. */
@@ -59,6 +64,9 @@ export type Rollout = {
   /** How many promote and resume requests have been handled. Absent means none. */
   readonly handledRequests?: Omit<RolloutRequest, "paused">;
 };
+
+/** `address` is the host name and path. `hasWorked` is set once it has answered below 500 before the update's end. */
+export type FrontRoute = { readonly serviceId: ServiceId; readonly address: string; readonly hasWorked?: true };
 
 export type PauseCause = "no_progress";
 

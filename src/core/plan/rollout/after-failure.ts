@@ -2,7 +2,11 @@
 // that worked, unless that could harm data: an older program may not understand what a newer one has written. Pure.
 
 import { deepEqual } from "../../base/canonical.ts";
+import { dataRollbackAdvice } from "../../facts/cluster/update-backups.ts";
+import { awaitsFronts } from "../../facts/services/rollouts.ts";
+import { servesWithErrors } from "../../facts/services/served-ports.ts";
 import { failedAttempts } from "../../facts/services/tasks.ts";
+import { migrationsSince } from "../../facts/stacks/completed-migrations.ts";
 import { localDataOf } from "../../facts/volumes/local-data.ts";
 import type { ServiceVersion } from "../../model/records.ts";
 import type { PauseCause, Rollout } from "../../model/services/rollout.ts";
@@ -46,9 +50,11 @@ export function defaultFailureResponse(
       "the new task still runs, and may be converting its data",
       starting.every(({ status }) => failedAttempts(status) > 0),
     );
-  const isNewTaskStarting = snapshot.tasks.some(
-    (task) => task.record.specVersion === rollout.toVersion && isStarting(task),
-  );
+  const isNewTaskStarting =
+    awaitsFronts(rollout) ||
+    snapshot.tasks.some(
+      (task) => task.record.specVersion === rollout.toVersion && (isStarting(task) || servesWithErrors(task.record)),
+    );
   if (cause === "no_progress" && isNewTaskStarting && view.canReachOtherData(snapshot.version))
     return {
       kind: "pause",
@@ -56,6 +62,9 @@ export function defaultFailureResponse(
         `the new task still runs, and may be migrating another service's data. If it becomes healthy, run davit rollout resume ${snapshot.service.name}`,
       ),
     };
+  const migrations = migrationsSince(view.wholeState, [{ id: snapshot.service.id, version: version.version }]);
+  if (migrations.length > 0 && !stillServes(snapshot, version))
+    return pause(`the migration ${migrations.join(", ")} has run, and the old version might damage its data`);
   const suspects = (
     isPrevious ? writers : withData.filter(({ record }) => record.specVersion > version.version)
   ).filter(({ record }) => !hasSameCodeAndData(snapshot.versionOf(record.specVersion), version));
@@ -68,6 +77,32 @@ export function defaultFailureResponse(
   )
     return pause("the new version may have changed the data, and the old one might damage it");
   return { kind: "rollback", version, writers: writers.filter(({ isActive, isHealthy }) => isActive && !isHealthy) };
+}
+
+/** Whether each replica still has its task of this version, so that going back starts nothing. */
+function stillServes({ tasks, versionOf }: ServiceSnapshot, { templateHash }: ServiceVersion): boolean {
+  const active = tasks.filter(({ isActive }) => isActive);
+  const slotOf = ({ record }: EvaluatedTask): string | number => record.boundNodeId ?? record.slot;
+  const old = active.filter(({ record }) => versionOf(record.specVersion)?.templateHash === templateHash);
+  return old.length > 0 && new Set(old.map(slotOf)).size === new Set(active.map(slotOf)).size;
+}
+
+/**
+ * The version to which davit has gone back fails too. A change of a variable alone did not keep davit from going back,
+ * but what the failed version wrote is now the likely cause.
+ */
+export function afterFailedReturn(view: ClusterView, { service, tasks }: ServiceSnapshot): FailureResponse {
+  const writer = tasks.findLast(
+    ({ record, status }) =>
+      record.specVersion === service.previousVersion && status?.dataCheck?.changedPath !== undefined,
+  );
+  if (writer === undefined) return { kind: "pause", note: "" };
+  const [volume] = writer.record.volumes;
+  const remedy =
+    dataRollbackAdvice(view.wholeState, service.stack) ??
+    `davit rollback --data has no backup from before this update${volume === undefined ? "" : `, but davit volume restore ${volume} returns the last one, if there is any`}`;
+  const note = `; version ${service.previousVersion} has changed ${writer.status?.dataCheck?.changedPath}, which version ${service.version} may be unable to use. ${remedy}`;
+  return { kind: "pause", note, isDataNewer: true };
 }
 
 /** The same rules for a new service, which has taken the place of `earlier`, the version of a removed one. */

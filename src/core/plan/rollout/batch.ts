@@ -3,6 +3,7 @@
 // stops. The plan respects the parallelism and keeps enough tasks healthy. Pure.
 
 import type { NodeId } from "../../base/ids.ts";
+import { servesWithErrors } from "../../facts/services/served-ports.ts";
 import { awaitsStartOrder } from "../../facts/services/tasks.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import type { UpdatePolicy } from "../../model/services/update-policy.ts";
@@ -231,7 +232,7 @@ export function slotProgress(rollout: Rollout, slots: readonly Slot[]): SlotProg
   for (const slot of slots) {
     const currentTasks = slot.active.filter(({ isCurrent }) => isCurrent);
     const hasHealthyOrCompletedTask = currentTasks.some(
-      (task) => (task.isHealthy && !task.isResizing) || task.isCompleted,
+      (task) => (task.isHealthy && !task.isResizing && !servesWithErrors(task.record)) || task.isCompleted,
     );
     const isStoppingOutdated = slot.terminating.some(({ isCurrent }) => !isCurrent);
     // The slot's last task has an older template, and there is no new task yet.

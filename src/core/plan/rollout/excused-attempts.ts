@@ -33,11 +33,11 @@ export function excuseAttempts(
 
 /**
  * Starts the monitor period again after a crash that does not fail the rollout, so that the next attempt must pass it.
- * That is an excused crash, or that of a new service for which another one is to be removed.
+ * That is an excused crash, or that of a first version.
  */
 export function restartMonitoring(
   builder: PlanBuilder,
-  { service, tasks }: ServiceSnapshot,
+  { tasks }: ServiceSnapshot,
   rollout: Rollout,
   { done }: SlotProgress,
 ): boolean {
@@ -53,7 +53,7 @@ export function restartMonitoring(
   );
   if (down.length === 0) return false;
   const isExcused = down.some(({ record, hasFailed }) => record.excusedAttempts !== undefined && !hasFailed);
-  if (!isExcused && !(rollout.fromVersion === undefined && builder.view.isAwaitedByLeaving(service))) return false;
+  if (!isExcused && rollout.fromVersion !== undefined) return false;
   const { convergedAtMs: _convergedAtMs, ...rest } = rollout;
   const message = "a task has crashed, and starts again";
   builder.saveRollout({ ...rest, state: "updating", message }, message);

@@ -4,7 +4,7 @@
 
 import type { TaskId } from "../../base/ids.ts";
 import { progressDeadlineMs, formatRoundedDuration } from "../../facts/services/rollouts.ts";
-import { closedPortReason } from "../../facts/services/served-ports.ts";
+import { closedPortReason, describeStatus, servesWithErrors } from "../../facts/services/served-ports.ts";
 import { hasFailedSinceResize } from "../../facts/services/tasks.ts";
 import { rollbackWarnings } from "../../facts/stacks/rollback-warnings.ts";
 import { renderGrants } from "../../model/access/grants.ts";
@@ -14,7 +14,7 @@ import type { PlanBuilder } from "../tasks/plan-builder.ts";
 import { isReadyToStart } from "../tasks/prepared.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
-import { defaultFailureResponse, type FailureResponse } from "./after-failure.ts";
+import { afterFailedReturn, defaultFailureResponse, type FailureResponse } from "./after-failure.ts";
 
 /**
  * The states in which a rollout can fail. "trial" is the phase in which canary or blue-green tasks run beside the old
@@ -120,7 +120,7 @@ export function failureReason(view: ClusterView, task: EvaluatedTask | undefined
 /**
  * Handles a failed rollout: the service returns to the last good version, or the rollout pauses until a user decides.
  */
-function failRollout(
+export function failRollout(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   rollout: Rollout,
@@ -181,7 +181,8 @@ function failureResponse(
   const mayReturn = service.isRollback
     ? action === undefined && !service.isAutoRollback && rollout.wasHealthy === true
     : (action ?? "rollback") === "rollback";
-  if (!mayReturn) return { kind: "pause", note: "" };
+  if (!mayReturn)
+    return service.isAutoRollback === true ? afterFailedReturn(builder.view, snapshot) : { kind: "pause", note: "" };
   const version = builder.view.fallbackVersion(service, rollout);
   if (service.isRollback && version?.version !== rollout.fromVersion) return { kind: "pause", note: "" };
   if (version === undefined) return { kind: "pause", note: blockedRollbackNote(builder, snapshot, rollout) };
@@ -224,13 +225,19 @@ export function failOnProgressDeadline(
   policy: UpdatePolicy,
   slots: readonly Slot[],
 ): void {
-  const deadline = formatRoundedDuration(progressDeadlineMs(policy));
-  const reason = `no progress for ${deadline}: it waited for ${describeWait(builder.view, slots)}`;
+  const reason = noProgressReason(policy, `it waited for ${describeWait(builder.view, slots)}`);
   failRollout(builder, snapshot, rollout, policy, reason, "no_progress");
+}
+
+export function noProgressReason(policy: UpdatePolicy, cause: string): string {
+  return `no progress for ${formatRoundedDuration(progressDeadlineMs(policy))}: ${cause}`;
 }
 
 /** Describes what a rollout is waiting for in these slots. */
 function describeWait(view: ClusterView, slots: readonly Slot[]): string {
+  const erring = slots.flatMap(({ active }) => active).find(({ record }) => servesWithErrors(record));
+  if (erring !== undefined)
+    return `${view.taskName(erring.record)} to answer its route as the old task did; it gives ${describeStatus(erring.status?.routeAnswer ?? 0)}`;
   const [task] = slots
     .flatMap((slot) => [...slot.active, ...slot.terminating])
     // Skip prepared tasks (created but not started): they only wait for their predecessor to stop.

@@ -1,10 +1,10 @@
 // Plans a service's rollout from one version to another: the canary or blue-green trial, the batches and the monitor
 // period. One record holds the rollout's state, so the rollout continues after a coordinator restart. Pure.
 
-import { resolvedPolicyOf } from "../../facts/services/rollouts.ts";
+import { isPaused, resolvedPolicyOf } from "../../facts/services/rollouts.ts";
 import type { Rollout, RolloutState, UpdateStatus } from "../../model/services/rollout.ts";
 import { ALL_HEALTHY, describeMonitoring } from "../../model/services/routine-progress.ts";
-import { DEFAULT_DRAIN_MS, DEFAULT_STOP_GRACE_MS, SKIPPED_PORT_WAIT_MS } from "../../model/services/service-spec.ts";
+import { SKIPPED_PORT_WAIT_MS } from "../../model/services/service-spec.ts";
 import type { UpdatePolicy } from "../../model/services/update-policy.ts";
 import { runningMigrationReason } from "../tasks/migrations.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
@@ -20,12 +20,11 @@ import {
   failOnProgressDeadline,
   recordProgress,
 } from "./failures.ts";
+import { frontsField, planFronts } from "./fronts.ts";
 import { applyPauseOrResume, startRollout } from "./start-and-pause.ts";
-import { isCurrentRollout, type TaskSets, type SlotProgress } from "./task-sets.ts";
+import { isCurrentRollout, type TaskSets, type SlotProgress, waitsForOldTasks } from "./task-sets.ts";
 import { planAfterBlueGreenSwitch, planTrial } from "./trial.ts";
 
-/** The default times for open connections and for the stop signal, and some more. */
-const MAX_WAIT_FOR_OLD_TASKS_MS = DEFAULT_DRAIN_MS + 2 * DEFAULT_STOP_GRACE_MS;
 const REACHED_LATE = "the update reached edge nodes after they came back";
 
 /**
@@ -41,8 +40,9 @@ export function planRollout(
 ): void {
   const { rollout, service, version } = snapshot;
   if (rollout === undefined || !isCurrentRollout(snapshot)) {
-    const { requiredPorts: _earlierPorts, ...started } = startRollout(snapshot, builder.view.nowMs);
-    builder.saveRollout({ ...started, ...requiredPortsField(builder.view, snapshot) }, service.changeReason);
+    const { requiredPorts: _ports, fronts: _fronts, ...started } = startRollout(snapshot, builder.view.nowMs);
+    const checks = { ...requiredPortsField(builder.view, snapshot), ...frontsField(builder.view, snapshot, started) };
+    builder.saveRollout({ ...started, ...checks }, service.changeReason);
     return;
   }
   if (applyPauseOrResume(builder, snapshot, rollout)) return;
@@ -50,6 +50,7 @@ export function planRollout(
   const slotCount = rollout.state === "trial" && taskSets !== undefined ? taskSets.newSlots.length : slots.length;
   if (excuseAttempts(builder, snapshot, rollout)) return;
   if (handleTaskFailures(builder, snapshot, rollout, configuredPolicy, slotCount)) return;
+  if (!isPaused(rollout) && planFronts(builder, snapshot, rollout, configuredPolicy)) return;
   if (taskSets !== undefined) {
     if (rollout.state === "trial" && mustWait(builder, snapshot, rollout)) return;
     if (rollout.state === "trial") planTrial(builder, snapshot, rollout, configuredPolicy, taskSets);
@@ -241,7 +242,7 @@ function completeOrStartMonitoring(
     return;
   }
   const monitorMs = monitorPeriodMs(snapshot, rollout, policy);
-  if (monitorMs === 0) {
+  if (monitorMs === 0 && rollout.fronts === undefined) {
     complete(builder, snapshot, rollout, "completed", ALL_HEALTHY);
     return;
   }
@@ -275,10 +276,7 @@ function finishMonitoring(
   if (!builder.view.isDue((rollout.convergedAtMs ?? rollout.startedAtMs) + monitorPeriodMs(snapshot, rollout, policy)))
     return;
   // A command waits for the old tasks to stop, and a crash in that time must fail its update.
-  const isOldTaskStopping = snapshot.tasks.some(
-    (task) => task.isTerminating && !task.isCurrent && !task.isOnLostNode && builder.view.isResponding(task),
-  );
-  if (isOldTaskStopping && !builder.view.isDue((rollout.convergedAtMs ?? 0) + MAX_WAIT_FOR_OLD_TASKS_MS)) return;
+  if (waitsForOldTasks(builder.view, snapshot, rollout) || rollout.fronts !== undefined) return;
   complete(builder, snapshot, rollout, "completed", "the new version is stable");
 }
 
@@ -290,7 +288,7 @@ function finishMonitoring(
 function complete(
   builder: PlanBuilder,
   { service, versionOf, tasks }: ServiceSnapshot,
-  rollout: Rollout,
+  { fronts: _fronts, ...rollout }: Rollout,
   state: RolloutState,
   result: string,
 ): void {

@@ -2,7 +2,15 @@
 // which new tasks run alongside the old ones; rollbacks and forced restarts skip the trial. `service.rolloutRequest`
 // holds the user's requests, and `rollout.handledRequests` counts the requests that were already handled. Pure.
 
-import { runsBothVersions, isPaused, isPausedByFailure, phaseOf, isInProgress } from "../../facts/services/rollouts.ts";
+import {
+  awaitsFronts,
+  runsBothVersions,
+  isPaused,
+  isPausedByFailure,
+  phaseOf,
+  isInProgress,
+} from "../../facts/services/rollouts.ts";
+import { servesWithErrors } from "../../facts/services/served-ports.ts";
 import type { Rollout, RolloutState } from "../../model/services/rollout.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
 import type { ServiceSnapshot } from "../view/service-snapshot.ts";
@@ -33,12 +41,14 @@ export function startRollout(snapshot: ServiceSnapshot, nowMs: number): Rollout 
   };
 }
 
-function runsHealthily({ service, tasks, versionOf }: ServiceSnapshot, version = service.version): boolean {
+function runsHealthily({ service, rollout, tasks, versionOf }: ServiceSnapshot, version = service.version): boolean {
   const active = tasks.filter(({ isActive }) => isActive);
   const hash = versionOf(version)?.templateHash;
   return (
     version !== service.version &&
     active.length > 0 &&
+    !awaitsFronts(rollout) &&
+    !active.some(({ record }) => servesWithErrors(record)) &&
     active.every(({ isHealthy, record }) => isHealthy && versionOf(record.specVersion)?.templateHash === hash)
   );
 }
@@ -139,7 +149,7 @@ const STATE_LABELS: Partial<Readonly<Record<RolloutState, string>>> = {
  */
 function resume(builder: PlanBuilder, rollout: Rollout, resumeCount: number, message: string): void {
   const { nowMs } = builder.view;
-  const { paused, healthySinceMs: _since, progress, ...rest } = rollout;
+  const { paused, healthySinceMs: _since, progress, fronts, ...rest } = rollout;
   const pausedMs = nowMs - (paused?.atMs ?? nowMs);
   const isManualPause = paused?.isManual === true;
   // A rollout that exceeded its progress deadline gets the full time again.
@@ -153,6 +163,7 @@ function resume(builder: PlanBuilder, rollout: Rollout, resumeCount: number, mes
     {
       ...rest,
       ...promotionTime,
+      ...(fronts && { fronts: { routes: fronts.routes } }),
       state: phaseOf(rollout),
       progress: { done: 0, total: 0, ...progress, atMs },
       ...(isManualPause ? {} : { ignoredFailures: rollout.failedTaskIds.length }),

@@ -5,10 +5,12 @@
 
 import { runsBothVersions, isPausedByFailure, phaseOf, trialSlotCount } from "../../facts/services/rollouts.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
+import { DEFAULT_DRAIN_MS, DEFAULT_STOP_GRACE_MS } from "../../model/services/service-spec.ts";
 import type { UpdatePolicy } from "../../model/services/update-policy.ts";
 import { MoveBudget, reasonToMove } from "../tasks/moves.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
 import { planSlot } from "../tasks/slots.ts";
+import type { ClusterView } from "../view/cluster-view.ts";
 import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../view/service-snapshot.ts";
 
 /** The slots of a rollout, grouped by progress. */
@@ -172,4 +174,15 @@ export function continuesUnderNewerChange({ service, version, versionOf }: Servi
   if (!hasSameTemplate || service.forceUpdateCount !== rollout.forceUpdateCount || service.isRollback) return false;
   // A failed trial starts again.
   return phaseOf(rollout) === "switched" || (phaseOf(rollout) === "trial" && !isPausedByFailure(rollout));
+}
+
+/** The default times for open connections and for the stop signal, and some more. */
+const MAX_WAIT_FOR_OLD_TASKS_MS = DEFAULT_DRAIN_MS + 2 * DEFAULT_STOP_GRACE_MS;
+
+/** Whether all new tasks are healthy, and an old one is still stopping. That counts only for a limited time. */
+export function waitsForOldTasks(view: ClusterView, { tasks }: ServiceSnapshot, rollout: Rollout): boolean {
+  const isStopping = tasks.some(
+    (task) => task.isTerminating && !task.isCurrent && !task.isOnLostNode && view.isResponding(task),
+  );
+  return isStopping && !view.isDue((rollout.convergedAtMs ?? 0) + MAX_WAIT_FOR_OLD_TASKS_MS);
 }

@@ -128,6 +128,8 @@ export type Step =
   | { readonly kind: "excuse"; readonly taskId: TaskId; readonly attempts: number }
   /** Begins, changes or ends the requests with which an update compares a new task with an old one. */
   | { readonly kind: "routeCheck"; readonly taskId: TaskId; readonly check: Task["routeCheck"] | undefined }
+  /** The same for the requests that tell whether a task's routes work after the update of another service. */
+  | { readonly kind: "routeCheck"; readonly taskId: TaskId; readonly question: Task["frontQuestion"] | undefined }
   /** Saves a stack's deployments, and removes or brings back the services that follow from their outcome. */
   | {
       readonly kind: "deployment";
@@ -329,7 +331,12 @@ function taskEditOf(step: TaskEditStep): (task: Task) => Task {
     case "excuse":
       return (task) => ({ ...task, excusedAttempts: step.attempts });
     case "routeCheck":
-      return ({ routeCheck: _earlier, ...task }) => ({ ...task, ...(step.check && { routeCheck: step.check }) });
+      return "question" in step
+        ? ({ frontQuestion: _earlier, ...task }) => ({
+            ...task,
+            ...(step.question && { frontQuestion: step.question }),
+          })
+        : ({ routeCheck: _earlier, ...task }) => ({ ...task, ...(step.check && { routeCheck: step.check }) });
     case "deregister": {
       const deregistration = { startedAtMs: step.atMs, routesGeneration: step.routesGeneration };
       return (task) => ({

@@ -55,7 +55,7 @@ import { fencingToken } from "../../model/services/fencing-token.ts";
 import type { JobRun, JobState } from "../../model/services/job.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
 import { chosenFailureActionOf } from "../../model/services/update-policy.ts";
-import { type Presence, versionKey, type World, volumeByName } from "../../model/world.ts";
+import { type Presence, type State, versionKey, type World, volumeByName } from "../../model/world.ts";
 import { ClusterUsage } from "../../place/cluster-usage.ts";
 import { isEligibleIfEmpty, nodesForGlobalService, sidecarFailure } from "../../place/filters.ts";
 import {
@@ -451,6 +451,12 @@ export class ClusterView {
     return this.#serviceUses.get(name) ?? new Set();
   }
 
+  /** For a decision that concerns several services. The service is then planned again after any change. */
+  get wholeState(): State {
+    this.#hasReadClusterState = true;
+    return this.#world.state;
+  }
+
   canReachOtherData({ spec }: ServiceVersion): boolean {
     this.#hasReadClusterState = true;
     return canReachOtherData(this.#world.state, spec);
@@ -465,11 +471,6 @@ export class ClusterView {
     this.#hasReadClusterState = true;
     const { state } = this.#world;
     return callsChangingService(state, service, (this.#startingServices ??= startingServices(state)));
-  }
-
-  isAwaitedByLeaving({ id }: Service): boolean {
-    this.#hasReadClusterState = true;
-    return this.#world.state.service.values().some(({ leaving }) => leaving?.awaits.some((one) => one.id === id));
   }
 
   migrationWarnings({ id }: Service, version: number): readonly string[] {

@@ -293,6 +293,16 @@ describe("a failed update", () => {
     }
   });
 
+  test.each([
+    [{ changedPath: "/data/db" }, /^paused: .*version 2 has changed \/data\/db.*rollback --data/],
+    [{}, /^paused: [^;]*$/],
+  ])("if the old version fails too after a change of a variable, %j is named", async (dataCheck, message) => {
+    const { deploy, report } = await deployed(DATA);
+    await deploy("v1", { environment: { A: "1" } });
+    report({ ...CRASH, dataCheck });
+    expect(report(CRASH)).toMatch(message);
+  });
+
   test("a written failure_action wins", async () => {
     const { deploy, report } = await deployed({ ...ROUTE, ...updateConfig({ failure_action: "pause" }) });
     await deploy("v2");
@@ -331,6 +341,16 @@ test("a deployment waits until a task listens on its route's port, but a later c
   expect(progressAfter(600_000)?.done).toBe(true);
   model.status(task().id, { ports: { open: [80], closed: [] } });
   expect(progressAfter(0)?.done).toBe(true);
+});
+
+test("a first version that does not listen on its route's port fails at the progress deadline", async () => {
+  const { model, task, service } = await deployed(ROUTE);
+  model.status(task().id, { ports: { open: [], closed: [] } });
+  const [world, propagation] = [model.world(), new RoutePropagation()];
+  const views = [0, 599_999, 600_000].flatMap((afterMs) =>
+    propagation.apply({ world, revision: 0, nowMs: model.nowMs + afterMs }, [progressView(world, service().id, false)]),
+  );
+  expect(views).toMatchObject([{ done: false }, { done: false }, { done: true, ok: false }]);
 });
 
 test.each(["v1", "v2"])(

@@ -61,7 +61,7 @@ describe("the request of a route", () => {
       { ...ROUTE, path: "/api", port: 81, ...options },
     ]);
     expect(assignmentOf(2).routeRequest).toEqual({
-      role: "new",
+      role: "excused",
       port: 81,
       path: "/",
       address: "shop.test/api",
@@ -92,7 +92,7 @@ describe("the request of a route", () => {
 
   test("goes to both tasks until the new one is ready, and to none in a rollback", () => {
     const { world, report, roles, assignmentOf } = updating();
-    expect(roles()).toEqual(["old", "new"]);
+    expect(roles()).toEqual(["old", "excused"]);
     report(2, { ...RUNNING, healthy: true, routeAnswer: 200, listeningPorts: [80] });
     expect(roles()[1]).toBeUndefined();
     world.run(20_000);
@@ -109,6 +109,36 @@ describe("the request of a route", () => {
     expect([world.live("web").map(({ id }) => id), roles()[0]]).toEqual([[oldId], undefined]);
     world.run(5_000);
     expect(progressView(world.world(), "web", false).ok).toBe(false);
+  });
+
+  test.each([503, 0])("keeps the old task serving until the deadline if the new one answers %i", (routeAnswer) => {
+    const { world, report, taskOf, roles } = updating();
+    const oldId = taskOf(1).id;
+    report(1, { routeAnswer: 200 });
+    report(2, { ...RUNNING, routeAnswer });
+    expect(roles()).toEqual(["old", "excused"]);
+    world.nowMs += 600_000;
+    world.planUntilIdle();
+    expect([world.live("web").map(({ id }) => id), world.state.rollout.get("web")?.state]).toEqual([
+      [oldId],
+      "rolled_back",
+    ]);
+  });
+
+  test.each([
+    [503, "rolled_back"],
+    [200, "completed"],
+  ])("without an old task, goes on to a serving new one, whose later answer %i leaves it %s", (routeAnswer, state) => {
+    const { world, report, roles } = updating([ROUTE], { order: "stop-first" });
+    report(2, { state: "ready" });
+    report(1, { routeAnswer: 200, state: "shutdown" });
+    report(2, { ...RUNNING, routeAnswer: 503, healthy: true });
+    world.run(300_000);
+    const message = expect.stringContaining("gets requests, but its route gives status 503");
+    expect([roles()[1], progressView(world.world(), "web", false)]).toMatchObject(["old", { done: false, message }]);
+    report(2, { routeAnswer });
+    world.run(330_000);
+    expect(world.state.rollout.get("web")?.state).toBe(state);
   });
 
   test.each([500, 503, 0])("is withdrawn when the old task's answer becomes %i", (routeAnswer) => {
@@ -137,6 +167,25 @@ describe("the request of a route", () => {
     report(2, { ...RUNNING, routeAnswer: 500, healthy: false });
     expect([world.state.rollout.get("web")?.state, roles()[1]]).toEqual(["paused", "new"]);
   });
+});
+
+test("only the new task of a service that listened must listen, and only until its version has worked", () => {
+  const [server, worker] = [shop({}, {}), shop({}, {}, [])];
+  for (const { deploy } of [server, worker]) deploy("web:v2");
+  expect([server, worker].map(({ assignmentOf }) => assignmentOf(2).mustListen)).toEqual([true, undefined]);
+  server.world.run(30_000);
+  expect(server.assignmentOf(2).mustListen).toBeUndefined();
+});
+
+test("the monitor time of a first version begins again after a crash", () => {
+  const world = new WorldModel();
+  world.node("n1");
+  world.deploy("web", { kind: "replicated", replicas: 1 }, template());
+  while (world.state.rollout.get("web")?.state !== "watching") world.run(500);
+  for (const { id } of world.live("web")) world.status(id, { state: "failed", exitCode: 1 });
+  world.nowMs += 10_000;
+  world.planUntilIdle();
+  expect(world.state.rollout.get("web")?.state).toBe("updating");
 });
 
 describe("the gap for connections", () => {

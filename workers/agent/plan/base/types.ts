@@ -342,10 +342,23 @@ export type PortScan = {
 };
 
 /** A container to which the agent sends a request of its route, until that changes. */
-export type RouteTarget = { readonly containerId: string; readonly address: string; readonly request: RouteRequest };
+export type RouteTarget = {
+  readonly containerId: string;
+  readonly address: string;
+  readonly request: RouteRequest;
+  readonly questionId?: string;
+};
 
-/** `status` is 0 if there was no answer, and `text` then says why. `ageMs` is the time since the first request. */
-export type RouteAnswer = { readonly status: number; readonly text: string; readonly ageMs: number };
+/**
+ * `status` is 0 if there was no answer, and `text` then says why. `ageMs` is the time since the first request, and
+ * `unchangedMs` that since the first answer of this kind in a row.
+ */
+export type RouteAnswer = {
+  readonly status: number;
+  readonly text: string;
+  readonly ageMs: number;
+  readonly unchangedMs: number;
+};
 
 /** A container that the agent itself must probe. */
 export type ProbeTarget = {

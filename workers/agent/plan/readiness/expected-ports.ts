@@ -73,6 +73,12 @@ export function compareWithEarlierTask(
   if ((hasMoved || lacksOnlyUnnamed) && listeningMs >= OPTIONAL_PORTS_WAIT_MS) return { kind: "healthy" };
   const [verb, ports] =
     missing.length > 0 ? ["listen", formatPorts(missing)] : ["accept connections", formatPorts(unaccepted)];
+  const servesNothing = assignment.mustListen === true && (isLoading || open.length === 0);
+  if (ageMs >= EXPECTED_PORTS_WAIT_MS && servesNothing)
+    return {
+      kind: "pending",
+      reason: `it does not ${verb} on ${ports}, unlike the previous task. If that is intended, set x-davit.settle or a health check`,
+    };
   if (ageMs >= EXPECTED_PORTS_WAIT_MS && !(isLoading && isRequired))
     return {
       kind: "healthy",

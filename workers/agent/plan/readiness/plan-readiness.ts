@@ -49,7 +49,8 @@ export function planReadiness(
   const startWarning = nowMs < (warned.startWarning?.untilMs ?? 0) ? warned.startWarning?.text : undefined;
   const reason = readiness.warning ?? resizeFailureReason(assignment, run) ?? startWarning ?? "";
   const skipped = skipsPortWait(assignment, run, container) && { hasSkippedPortWait: true as const };
-  return planWith({ healthy: true, reason, ...skipped }, warned);
+  const hasImageCheck = assignment.awaits !== undefined && container.engineHealth !== undefined;
+  return planWith({ healthy: true, reason, ...skipped, ...(hasImageCheck && { hasImageCheck }) }, warned);
 }
 
 /** Returns why Docker rejected the new resource limits, if it did. `unresizedTo` holds their spec version. */

@@ -1,13 +1,11 @@
 // Decides what a task's answer to a request of its route means. A new task is not ready before it answers as the old
-// one did. Status 500 comes from broken code, whereas other errors may be a maintenance page. Has no side effects.
+// one did. Status 500 comes from broken code, whereas other errors may be an upgrade page, which a user must be able to
+// open. The coordinator then keeps the update from succeeding. Has no side effects.
 
-import { isGoodAnswer, SERVER_ERROR_STATUS } from "#core/facts/services/served-ports.ts";
+import { isGoodAnswer, ROUTE_ANSWER_WAIT_MS, SERVER_ERROR_STATUS } from "#core/facts/services/served-ports.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { ObservedContainer, PlanInput, RouteAnswer, RouteTarget, TaskRun } from "../base/types.ts";
 import type { Readiness } from "./ports.ts";
-
-/** Programs that listen early answer with errors for some seconds. Requests are held for longer than this. */
-export const ROUTE_ANSWER_WAIT_MS = 20_000;
 
 type AnswerPlan = { readonly run: TaskRun; readonly routeTarget?: RouteTarget; readonly answer?: RouteAnswer };
 
@@ -50,6 +48,5 @@ export function planRouteAnswer(
   const reason = `${subject} still gave ${answer.text} after ${ROUTE_ANSWER_WAIT_MS / 1_000} s, unlike on the old task`;
   if (answer.status === SERVER_ERROR_STATUS || run.status.healthy === false)
     return { ...plan, readiness: { kind: "notServing", reason } };
-  const startWarning = `${reason}. It gets the requests anyway. Unless that is a maintenance page, run davit rollback`;
-  return { run: plan.run, readiness: { kind: "healthy", startWarning } };
+  return { run: plan.run, readiness: byPorts };
 }
