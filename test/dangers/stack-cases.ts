@@ -3,6 +3,7 @@
 import { execSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { expect } from "vitest";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { serve } from "#test/api/serving.ts";
 import { localFolder, localProject } from "#test/cli/local-project.ts";
@@ -88,6 +89,20 @@ export const STACK_CASES = {
     const { nodeStatus } = shop.backend.model.state;
     for (const status of nodeStatus.values()) nodeStatus.set(status.id, { ...status, hasPublicAddress: true });
     return { ...shop, command: "deploy --build --detach", outside: () => existsSync(join(shop.cwd, ".docker/calls")) };
+  },
+  open_to_token: async () => {
+    const shop = await deployed("web: {image: web}");
+    await shop.client("POST /v1/tokens", { body: { name: "ci", role: "deployer", stack: "shop-pr*", confined: true } });
+    expect((await shop.davit("deploy --detach --name shop-pr-1 --expires 1h")).code).toBe(0);
+    return { ...shop, command: "deploy --detach --name shop-prod" };
+  },
+  data_expires: async () => {
+    const fileOf = (volume: string) => `services: {db: {image: db, volumes: ['data:/d']}}\nvolumes: {data: ${volume}}`;
+    const shop = await deployed("db: {image: db}", fileOf("{}"));
+    await shop.davit("deploy --detach --name preview --expires 1h");
+    shop.write("compose.yaml", `name: shop\n${fileOf("{external: true, name: preview_data}")}`);
+    await shop.davit("deploy --detach");
+    return { ...shop, command: "stack rm shop --detach" };
   },
   rollback_goes_further: async () => {
     const next = "services: {web: {image: web}, db: {image: db, volumes: ['data:/data']}}\nvolumes: {data: {}}";

@@ -76,6 +76,17 @@ test("autoscaling on a database's folder needs consent", async () => {
   expect(await run(deployment({ "x-davit": { scale: { min: 1, max: 3, cpu: 0.5 } } }))).toEqual([4, 1]);
 });
 
+test.each([
+  ["/srv/db:/data", 4],
+  ["/srv/uploads:/data", 0],
+  ["db:/data", 0],
+])("an update with %s that is told to start its new task first gets exit code %i", async (mount, code) => {
+  const startsFirst = { deploy: { update_config: { order: "start-first" } } };
+  const { run, deployment } = await start(mount, startsFirst);
+  expect(await run(deployment({ labels: {} }))).toEqual([0, 1]);
+  expect(await run(deployment({ image: "web:v2" }))).toEqual([code, 1]);
+});
+
 test("a database stays protected while it has no task, and while its node is down", async () => {
   const { serving, run } = await start();
   await run("scale shop_db=0");

@@ -5,7 +5,8 @@ import { CONSENT_HEADER } from "#contract/base/constants.ts";
 import type { DangerView } from "#contract/base/problem.ts";
 import { dangersError } from "#core/base/dangers.ts";
 import type { Danger, DavitError } from "#core/base/errors.ts";
-import type { Command, CommandOutcome } from "#core/commands/base/command.ts";
+import { patternTokenDangers } from "#core/commands/access/pattern-dangers.ts";
+import type { Command, CommandContext, CommandOutcome } from "#core/commands/base/command.ts";
 import { serviceDangers } from "#core/facts/dangers/service-dangers.ts";
 import type { State } from "#core/model/world.ts";
 import type { Backend } from "../backend/backend.ts";
@@ -37,7 +38,7 @@ export function refusalFor(dangers: readonly DangerView[]): DavitError {
 export function withConsent<Result>(backend: Backend, actor: Actor, command: Command<Result>): Command<Result> {
   return (state, context) => {
     const outcome = command(state, context);
-    requireConsent(backend, actor, dangersIn(state, outcome));
+    requireConsent(backend, actor, dangersIn(state, outcome, context));
     return outcome;
   };
 }
@@ -49,11 +50,15 @@ export function planOf<Result extends object>(
 ): Result & { readonly dangers?: readonly DangerView[] } {
   return backend.dryRun((state, context) => {
     const outcome = command(state, context);
-    const dangers = dangersIn(state, outcome).map((danger) => dangerView(backend, danger));
+    const dangers = dangersIn(state, outcome, context).map((danger) => dangerView(backend, danger));
     return { ...outcome, result: { ...outcome.result, ...(dangers.length > 0 && { dangers }) } };
   });
 }
 
-function dangersIn(state: State, { dangers = [], changes }: CommandOutcome<unknown>): readonly Danger[] {
-  return [...dangers, ...serviceDangers(state, changes)];
+function dangersIn(
+  state: State,
+  { dangers = [], changes }: CommandOutcome<unknown>,
+  context: CommandContext,
+): readonly Danger[] {
+  return [...dangers, ...serviceDangers(state, changes), ...patternTokenDangers(state, changes, context)];
 }

@@ -227,6 +227,10 @@ export type DangerKind =
   /** A short name on a shared network would lead to another stack. */
   | "name_leads_elsewhere"
   | "database_port_public"
+  /** A confined token's pattern covers a new stack that is no preview. */
+  | "open_to_token"
+  /** A stack's removal would let a preview's expiry delete a volume that the stack has used. */
+  | "data_expires"
   /** A rollback would undo more than the last deployment, or remove a service with data. */
   | "rollback_goes_further"
   /** A rollback with data would leave some data at its newer state. */

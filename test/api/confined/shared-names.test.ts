@@ -174,16 +174,22 @@ test("the refusal of a DNS name says if it is reserved, or if another stack serv
     expect(await forbidden(deploy(serving.ci, spec))).toContain("reserved DNS name");
 });
 
-test("an admin who creates a stack that a token's pattern covers is warned once, and the token is not", async () => {
+test("an admin who creates a stack that a token's pattern covers must agree once, and the token need not", async () => {
   const serving = await setUp();
   const { ci } = await confinedTo(serving, "blog-pr*");
-  const warningsOf = async (client: typeof ci, name: string) => (await deploy(client, stack({}, {}, name))).warnings;
-  expect(await warningsOf(serving.client, "blog-prod")).toEqual([expect.stringContaining("token for blog-pr*")]);
-  for (const name of ["blog-prod", "blog", "ci"]) expect(await warningsOf(serving.client, name)).toEqual([]);
-  expect(await warningsOf(ci, "blog-pr1")).toEqual([]);
+  const body = stack({}, {}, "blog-prod");
+  const { dangers } = await refusal(deploy(serving.client, body));
+  expect(dangers).toMatchObject([{ kind: "open_to_token", message: expect.stringContaining("confined to blog-pr*") }]);
+  await serving.client(
+    "PUT /v1/stacks/{name}",
+    { name: body.name, body },
+    { consent: dangers.flatMap(({ id }) => id ?? []) },
+  );
+  for (const name of ["blog-prod", "blog", "ci"]) await deploy(serving.client, stack({}, {}, name));
+  await deploy(ci, stack({}, {}, "blog-pr1"));
   const [service = expect.fail("no service")] = stack({}, {}, "blog-private").services;
   const spec = { ...service, template: { ...service.template, networks: [] } };
-  expect((await serving.client("POST /v1/services", { body: { spec } })).warnings?.join()).toContain("blog-pr*");
+  expect((await refusal(serving.client("POST /v1/services", { body: { spec } }))).message).toContain("blog-pr*");
 });
 
 test("a token can run a command for its own service, although a later stack has the prefix of that name", async () => {

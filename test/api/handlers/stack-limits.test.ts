@@ -223,6 +223,7 @@ test.each(["shop", "sh*"])(
           })),
         })),
       );
+    await deploy(serving.client, withRoutes(0));
     await confinedTo(serving, pattern, "viewer");
     await deploy(serving.client, withRoutes(70));
     const { ci } = await confinedTo(serving, pattern);

@@ -1,8 +1,9 @@
-// Finds the danger of a second server on the directory of a database, as a replica or with `davit run`. That takes a
-// question to the nodes, so it cannot be part of the command itself.
+// Finds the danger of a second server on the directory of a database, as a replica, in an update or with `davit run`.
+// That takes a question to the nodes, so it cannot be part of the command itself.
 
 import type { Danger } from "#core/base/errors.ts";
 import { type Command, withDangers } from "#core/commands/base/command.ts";
+import { foldersWithOverlap } from "#core/commands/warnings/shared-volumes.ts";
 import {
   type CommonData,
   dataSharedWithOneOff,
@@ -20,7 +21,7 @@ type Query = { readonly allowSharedDatabase?: boolean | undefined };
 type Search<Result> = {
   readonly findShared: (before: State, after: State, result: Result) => readonly CommonData[];
   readonly describeTasks: (data: CommonData) => string;
-  readonly hint: string;
+  readonly hintFor: (data: CommonData) => string;
 };
 
 export function withSharedDatabases<Result>(
@@ -29,9 +30,13 @@ export function withSharedDatabases<Result>(
   query: Query,
 ): Promise<Command<Result>> {
   return withFoundDatabases(backend, command, query, {
-    findShared: dataWithMoreWriters,
-    describeTasks: ({ service, spec }) => `${mostTasksOf(spec)} replicas of ${service.name}`,
-    hint: "keep one replica. To protect a volume against the loss of its host, set x-davit.copies: 2",
+    findShared: (before, after) => [...dataWithMoreWriters(before, after), ...foldersWithOverlap(before, after)],
+    describeTasks: ({ service, spec }) =>
+      `${mostTasksOf(spec) > 1 ? `${mostTasksOf(spec)} replicas` : "the old and the new task"} of ${service.name}`,
+    hintFor: ({ spec }) =>
+      mostTasksOf(spec) > 1
+        ? "keep one replica. To protect a volume against the loss of its host, set x-davit.copies: 2"
+        : "leave out the service's start-first order and its update strategy, so that the old task stops first",
   });
 }
 
@@ -44,7 +49,7 @@ export function withOneOffDatabases(
   return withFoundDatabases(backend, create, query, {
     findShared: (_before, after, oneOff) => dataSharedWithOneOff(after, oneOff),
     describeTasks: ({ service }) => `${service.name} a second time`,
-    hint: "this command starts the server. Name a client instead, or reach the running server with davit exec",
+    hintFor: () => "this command starts the server. Name a client instead, or reach the running server with davit exec",
   });
 }
 
@@ -52,7 +57,7 @@ async function withFoundDatabases<Result>(
   backend: Backend,
   command: Command<Result>,
   { allowSharedDatabase }: Query,
-  { findShared, describeTasks, hint }: Search<Result>,
+  { findShared, describeTasks, hintFor }: Search<Result>,
 ): Promise<Command<Result>> {
   if (allowSharedDatabase === true) return command;
   const shared = backend.dryRun((state, context) => {
@@ -65,7 +70,7 @@ async function withFoundDatabases<Result>(
     const database = describeDatabase(data, (id, place) => backend.knownDatabase(id, place));
     if (database === undefined) return [];
     const message = `it is not safe to run ${describeTasks(data)} on ${database}: two servers on the same files lose writes`;
-    return [{ kind: "shared_database", subject: data.service.name, message, hint }];
+    return [{ kind: "shared_database", subject: data.service.name, message, hint: hintFor(data) }];
   });
   return withDangers(command, () => dangers);
 }

@@ -28,7 +28,12 @@ import { prepareSourcesHash } from "./sources-hash.ts";
 import { findOneOffImages } from "./stale-images.ts";
 import type { UploadedImage } from "./upload.ts";
 
-type BuildFlags = { readonly build: boolean; readonly dryRun: boolean; readonly isOneOff?: true };
+type BuildFlags = {
+  readonly build: boolean;
+  readonly dryRun: boolean;
+  readonly isOneOff?: true;
+  readonly pull?: boolean;
+};
 
 type BuildResults = {
   /** Maps each normalized image name of the Compose file to the reference that the service's specification should use. */
@@ -101,12 +106,34 @@ export async function buildImages(
     : flags.dryRun
       ? dryRunBuilds(context, builds)
       : await buildAndSend(context, stack.name, builds, flags);
+  if (flags.pull !== true) checkDigests(stack, results, deployedServices);
   const oneOffNames = flags.build || flags.isOneOff ? undefined : findOneOffImages(builds, storedImages);
   const resolveImage = createImageResolver(builds, results, { deployedServices, isStored, oneOffNames });
   const services = stack.services.map((spec) =>
     withImage(spec, resolveImage(spec.name, spec.template.container.image)),
   );
   return withPushedBuilds({ ...stack, services }, flags.isOneOff ? undefined : results.buildsByDigest);
+}
+
+/** Without the digest of its push, a service that has the tag already would keep its older image. */
+function checkDigests(
+  { services }: StackSpec,
+  { pushedDigests }: BuildResults,
+  deployed: readonly ServiceView[],
+): void {
+  for (const { name, template } of services) {
+    const { image, pullPolicy } = template.container;
+    const tag = normalizeImageName(image);
+    const hasTag = deployed.some((one) => one.name === name && normalizeImageName(splitDigest(one.image).name) === tag);
+    if (hasTag && pullPolicy !== "always" && pushedDigests.has(tag) && pushedDigests.get(tag) === undefined)
+      throw new DavitError(
+        "conflict",
+        `${name} would keep its older image: docker push printed no digest for ${image}`,
+        {
+          hint: "run davit deploy --pull, or give each build a new tag",
+        },
+      );
+  }
 }
 
 /** Returns the function that turns a service's image in the Compose file into the image to deploy. */

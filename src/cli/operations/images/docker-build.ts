@@ -72,13 +72,7 @@ export async function pushToRegistry(
   name: string,
 ): Promise<string | undefined> {
   printInfo(context, `${service}: pushing ${name}`);
-  const digest = await pushOwnImage(context, service, privateTag, name);
-  if (digest === undefined)
-    printInfo(
-      context,
-      `warning: ${service}: docker push printed no digest for ${name}, so davit deploys the tag, and nodes may keep running an older image; give each build a new tag`,
-    );
-  return digest;
+  return await pushOwnImage(context, service, privateTag, name);
 }
 
 /** Docker pushes only by name, so this checks afterwards which image it has pushed. */

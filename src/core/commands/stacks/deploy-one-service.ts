@@ -22,7 +22,7 @@ import { createAddressAllocator } from "../network/service-address.ts";
 import { findServiceForUpdate, restartDependents, type ServiceRef } from "../services/services.ts";
 import { withEditsInMounts } from "../volumes/volume-edits.ts";
 import { globalVolumeWarnings } from "../warnings/check-global-volumes.ts";
-import { missingStandbyWarnings, patternTokenWarnings, serviceWarnings } from "../warnings/deploy-warnings.ts";
+import { missingStandbyWarnings, serviceWarnings } from "../warnings/deploy-warnings.ts";
 import { deployService } from "./deploy-services.ts";
 import { checkPartOfStack, checkRoutes, type DeployResult } from "./deploy-stack.ts";
 import { deployVolume } from "./deploy-volumes.ts";
@@ -68,7 +68,6 @@ export function deployOneService(
         ...serviceWarnings(state, [spec]),
         ...globalVolumeWarnings(state, spec, [...others, spec], asStack.volumes),
         ...missingStandbyWarnings([spec], context),
-        ...(spec.stack === undefined ? [] : patternTokenWarnings(state, asStack, context)),
       ],
       stack,
       servicesToRestart: new Set(),

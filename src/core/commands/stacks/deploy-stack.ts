@@ -43,7 +43,6 @@ import {
   unlistedVolumeWarnings,
   serviceWarnings,
   missingStandbyWarnings,
-  patternTokenWarnings,
 } from "../warnings/deploy-warnings.ts";
 import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
 import { deployService, servicesWithChangedTemplate, specsOutsideStack } from "./deploy-services.ts";
@@ -52,7 +51,7 @@ import {
   mayHaveOtherStacksData,
   mustStayListed,
   describeKeptVolumes,
-  describeVolumesOfOtherPreviews,
+  previewVolumeDangers,
   removeStackVolume,
   volumesFromBeforePreview,
   withoutOldDataOfKeptVolumes,
@@ -130,7 +129,6 @@ function deployScope(
       ...leftData.warnings,
       ...ambiguousNameWarnings(state, stateAfter(state, outcome.changes)),
       ...missingStandbyWarnings(spec.services, context),
-      ...patternTokenWarnings(state, spec, context),
       ...keptImageWarnings(state, desired),
       ...deploy.warnings,
       ...protectionWarnings(state, outcome.changes, spec),
@@ -336,12 +334,10 @@ export function removeStack(input: {
       });
     }
     const warnings = removedVolumes.flatMap((volume) => removeStackVolume(deploy, volume));
-    warnings.push(
-      ...describeKeptVolumes(deploy, keptVolumes, input.volumes),
-      ...describeVolumesOfOtherPreviews(deploy),
-    );
+    warnings.push(...describeKeptVolumes(deploy, keptVolumes, input.volumes));
     const result = { stack: input.name, steps: deploy.steps, warnings: [...deploy.warnings, ...warnings] };
-    return withMissingItemsResolved(state, (item) => isPartOfStack(item, input.name), deploy.changeSet.finish(result));
+    const outcome = { ...deploy.changeSet.finish(result), dangers: previewVolumeDangers(deploy) };
+    return withMissingItemsResolved(state, (item) => isPartOfStack(item, input.name), outcome);
   };
 }
 

@@ -1,7 +1,7 @@
 // Creates and updates a stack's volumes during a deployment, and removes them with the stack. Pure.
 
 import { deepEqual } from "../../base/canonical.ts";
-import { DavitError } from "../../base/errors.ts";
+import { type Danger, DavitError } from "../../base/errors.ts";
 import { formatRoundedDuration } from "../../facts/services/rollouts.ts";
 import { copiesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
@@ -262,16 +262,18 @@ export function describeKeptVolumes(
   return lines;
 }
 
-/** A preview's expiry keeps a volume while another stack mounts it. Warns that this stack's removal ends that. */
-export function describeVolumesOfOtherPreviews({ state, stack }: DeployContext): readonly string[] {
+/** A preview's expiry keeps a volume while another stack mounts it. This stack's removal ends that. */
+export function previewVolumeDangers({ state, stack }: DeployContext): readonly Danger[] {
   const services = [...state.service.values()].filter((service) => service.stack === stack);
   return [...state.volume.values()]
     .filter((volume) => expiresWithPreview(volume) && volume.stack !== stack)
     .filter((volume) => services.some((service) => mountsVolume(state, service, volume)))
-    .map(
-      ({ name, stack: preview = "" }) =>
-        `volume ${name} belongs to the preview ${preview}. If no other stack mounts it when the preview expires, davit deletes it with the data of ${stack}. To keep it, deploy ${preview} again with --expires never`,
-    );
+    .map(({ name, stack: preview = "" }) => ({
+      kind: "data_expires",
+      subject: name,
+      message: `volume ${name} belongs to the preview ${preview}. If no other stack mounts it when the preview expires, davit deletes it with the data of ${stack}`,
+      hint: `to keep it, deploy ${preview} again with --expires never`,
+    }));
 }
 
 /** A host may have a Docker volume from before a preview that davit has not noticed yet. It must not be deleted. */

@@ -15,9 +15,7 @@ import { stateAfter } from "../../model/draft-state.ts";
 import { redirectsOrCompresses } from "../../model/network/ingress.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
-import { matchesStack } from "../../model/services/stack-name.ts";
 import type { State } from "../../model/world.ts";
-import { isActiveToken } from "../access/tokens.ts";
 import type { CommandContext } from "../base/command.ts";
 import { portAddressWarnings } from "../network/published-ports.ts";
 import { keptReplicaDataWarnings } from "../volumes/kept-volumes.ts";
@@ -96,22 +94,6 @@ export function missingStandbyWarnings(
     if (leaseMs === undefined) return [];
     return `${name}: its tasks stop when no coordinator runs for ${leaseMs / 1_000} s, and the coordinator has no standby: davit standby add NODE`;
   });
-}
-
-/** Warns if somebody else creates a stack that a confined token's pattern covers, as `shop-pr*` covers `shop-prod`. */
-export function patternTokenWarnings(
-  state: State,
-  { name }: StackSpec,
-  { isConfined, nowMs }: CommandContext,
-): readonly string[] {
-  if (isConfined === true || state.service.values().some(({ stack }) => stack === name)) return [];
-  const patterns = [...state.userToken.values()]
-    .flatMap((token) => (isActiveToken(token, nowMs) ? (token.stack ?? []) : []))
-    .filter((pattern) => pattern !== name && matchesStack(pattern, name));
-  return [...new Set(patterns)].map(
-    (pattern) =>
-      `a confined token for ${pattern} has access to the new stack ${name}. If it must not, choose another name`,
-  );
 }
 
 /** Warns about backups and second copies that will not work once the deployment's `changes` are applied. */

@@ -1,11 +1,13 @@
 // Warns if several tasks of one service write to the same volume or folder. Some programs support that, but most
 // databases would lose data. Pure.
 
+import { currentVersion } from "../../facts/services/current-version.ts";
 import { needsStopFirst } from "../../facts/services/stop-first.ts";
 import { unpinnedLine } from "../../facts/volumes/host-folders.ts";
 import { tyingDataOf } from "../../facts/volumes/local-data.ts";
-import { mostTasksOf } from "../../facts/volumes/shared-data.ts";
+import { type CommonData, commonDataOf, mostTasksOf } from "../../facts/volumes/shared-data.ts";
 import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
+import type { State } from "../../model/world.ts";
 
 /** With this placeholder, no two tasks have the same folder. */
 const OWN_FOLDER = /\{\{\s*\.Task\.ID\b/;
@@ -36,6 +38,17 @@ export function overlapWarning(spec: ServiceSpec): string | undefined {
   if (folders.length === 0) return undefined;
   const sources = [...new Set(folders.map(({ source }) => source))].join(", ");
   return `${spec.name}: ${cause} old and new tasks side by side, and both write to ${sources}, which can damage a database. Leave that setting out: the old task then stops first. If the program supports shared files, set ${unpinnedLine(folders)}`;
+}
+
+/** Returns the host folders to which an only replica's old and new task would both write in the update that begins. */
+export function foldersWithOverlap(before: State, after: State): readonly CommonData[] {
+  return commonDataOf(after).filter(({ service, spec, place }) => {
+    const earlier = before.service.get(service.id);
+    if (earlier === undefined || place.kind !== "hostFolder" || mostTasksOf(spec) !== 1) return false;
+    const startsFirst = spec.update.strategy !== undefined || spec.update.order === "start-first";
+    const replacesTask = currentVersion(before, earlier).templateHash !== currentVersion(after, service).templateHash;
+    return startsFirst && replacesTask && overlapWarning(spec) !== undefined;
+  });
 }
 
 function overlapCauseOf({ update, rollback }: ServiceSpec): string | undefined {

@@ -186,11 +186,11 @@ test("an image that is pushed to a registry is built for the nodes' platform and
   );
 });
 
-test("when docker push prints no digest, `deploy --build` warns and deploys the image by its tag", async () => {
+test("when docker push prints no digest, `deploy --build` deploys a tag only if the service does not have it yet", async () => {
   const { build, imageIn } = await registryUser();
-  await build("a");
-  expect((await build("?")).stderr).toContain(`warning: web: docker push printed no digest for ${TAG}`);
+  await build("?");
   expect(await imageIn("shop")).toBe(TAG);
+  expect(await build("?")).toMatchObject({ code: 4, stderr: expect.stringContaining(`printed no digest for ${TAG}`) });
 });
 
 test("a deployment with another stack's token is refused before anything is built", async () => {

@@ -10,6 +10,7 @@ import { removeStaleData } from "#core/commands/volumes/volumes.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import { HistoryCluster } from "#test/coordinator/volumes/history-cluster.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
 
@@ -24,17 +25,18 @@ test("a deployment warns if it mounts a volume that is deleted when a preview ex
   expect(warnings()).toContain("volume data belongs to the preview shop");
 });
 
-test("the removal of a stack warns if a preview's expiry will now delete a volume that the stack has mounted", () => {
+test("the removal of a stack is a danger if a preview's expiry will now delete a volume that the stack has mounted", () => {
   const shop = new Shop();
   const blog = stackOf("blog", [serviceOf("blog", "web", { replicas: 1, volume: "data" })]);
   const warnings = (): string => {
     shop.run(deployStack({ ...blog, volumes: [{ ...volumeOf("blog", "data"), external: true }] }));
-    return shop.run(removeStack({ name: "blog", volumes: false })).warnings.join();
+    const removal = removeStack({ name: "blog", volumes: false });
+    return JSON.stringify(removal(shop.world.state, commandContext(shop.world.nowMs)).dangers);
   };
   expect(warnings()).not.toContain("preview");
   const { volume } = shop.world.state;
   for (const one of volume.values()) volume.set(one.id, { ...one, expiresAtMs: shop.world.nowMs + 60_000 });
-  expect(warnings()).toContain("davit deletes it with the data of blog. To keep it, deploy shop again");
+  expect(warnings()).toContain("davit deletes it with the data of blog");
 });
 
 /** Makes shop a preview, moves its volume from n1 to n2, prunes the old copy, and returns the cluster. */
