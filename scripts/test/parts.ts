@@ -102,7 +102,7 @@ export const PARTS: readonly Part[] = [
     "test/lab/images/{intended-release,pipeline}.*",
     "test/lab/network/{balancer,crashing-request,haproxy,network-ingress,port-80-taken,proxy-rules}.*",
     "test/lab/nodes/{edge,edge-outage,faults,init,init-keys,init-logins,new-docker,rate-limit,reboot,replace-host}.*",
-    "test/lab/nodes/{slow-login,ssh-changes,ssh-join}.*",
+    "test/lab/nodes/{cluster-dangers,slow-login,ssh-changes,ssh-join}.*",
     "test/lab/rollouts/{bad-versions,network-updates,rollouts,update-data,update-failures,whole-deployments}.*",
     "test/lab/rollouts/{like-old-task,outcomes,stack-dangers}.*",
     "test/lab/services/{first-deployment,one-writer,service-recovery,slow-starts}.*",
