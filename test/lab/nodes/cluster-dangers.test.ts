@@ -64,8 +64,10 @@ test("with pull_policy: always, an unchanged file gets the new image, and keeps 
     expect(await ask(8071)).toContain(`version=${tag}`);
   }
   await lab.registryDown();
-  const said = await project.must(`davit deploy ${NOW}`).finally(() => lab.registryUp());
-  expect(said).toMatch(/nothing to change.*keep their present image/s);
+  const result = await project.run(`davit deploy ${NOW}`);
+  await lab.registryUp();
+  expect(result).toMatchObject({ exitCode: 0, stderr: expect.stringContaining("keep their present image") });
+  expect(await ask(8071)).toContain("version=v2");
   await project.remove();
 });
 
