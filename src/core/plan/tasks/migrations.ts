@@ -8,7 +8,7 @@ import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts
 
 /** Half a minute with the default delays, for a database that starts at the same time. */
 const RESTARTS_AT_START = 5;
-/** Three minutes with the default delays, so that the result comes before the command's timeout. */
+/** Three minutes with the default delays, for a user who waits for the result. */
 const RESTARTS_ON_REQUEST = 8;
 
 /**
