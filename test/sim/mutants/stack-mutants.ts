@@ -14,8 +14,8 @@ const MUTANTS: readonly Mutant[] = [
     name: "a stack's rollback keeps the services that were added",
     invariant: "R1",
     in: "rollbackStack",
-    find: "const unwanted = added.filter((service) => !dataOwners.includes(service));",
-    replace: "const unwanted = added.filter((service) => service.leaving !== undefined);",
+    find: "removeLast(deploy, added,",
+    replace: "removeLast(deploy, added.filter((service) => service.leaving !== undefined),",
   },
   {
     name: "a stack's rollback takes each service one version back",
