@@ -13,7 +13,7 @@ import { toSingleLine } from "./sanitize.ts";
 export const YES_FLAG = booleanFlag("do not ask, and agree to the dangers that davit finds");
 export type YesFlag = { readonly yes: boolean };
 
-/** Whoever wrote --yes meant their own stack and its data, and not their keys, so only an answer in a terminal agrees to these. */
+/** Whoever wrote --yes meant their own stack and its data, and not their keys. These need an answer in a terminal. */
 const NEED_AN_ANSWER: ReadonlySet<DangerKind> = new Set(["other_project", "mixed_data", "ssh_keys_sent"]);
 /** A request is refused again only if the cluster has changed meanwhile. */
 const MAX_REFUSALS = 5;

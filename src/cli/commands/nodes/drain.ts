@@ -2,7 +2,6 @@
 // data means the unused volumes and the backups on the node.
 
 import { buildCommand } from "@stricli/core";
-import { listIfSupported } from "#client/client.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { type Danger, DavitError } from "#core/base/errors.ts";
@@ -20,6 +19,7 @@ import {
   printAffectedData,
   watchConfiguration,
 } from "../../operations/nodes/bound-volumes.ts";
+import { findNodeDangers } from "../../operations/nodes/find-dangers.ts";
 import { describeRefusal, findMoveObstacles, isMoveRefusal } from "../../operations/nodes/obstacles.ts";
 import { waitForTransfer } from "../../operations/volumes/wait-for-transfer.ts";
 import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../../operations/wait/wait.ts";
@@ -133,7 +133,7 @@ async function findDangers(
   const client = await context.client();
   const volumes = obstacles === undefined ? [] : await findVolumesOnlyOnNode(context, node);
   const moved = volumes.flatMap(({ name }) => (obstacles?.has(name) === true ? [] : name)).join();
-  return await listIfSupported(client("GET /v1/nodes/{ref}/dangers", { ref: node.id, ...(obstacles && { moved }) }));
+  return await findNodeDangers(client, node, obstacles && { moved });
 }
 
 /** A move has failed unforeseen. The usual refusal would say that nothing was changed, but other volumes may have moved. */

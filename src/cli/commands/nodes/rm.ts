@@ -20,6 +20,7 @@ import {
   namesOf,
   printAffectedData,
 } from "../../operations/nodes/bound-volumes.ts";
+import { findNodeDangers } from "../../operations/nodes/find-dangers.ts";
 import { readStandby } from "../../operations/standby/settle.ts";
 import { readRisks } from "../../operations/volumes/read-risks.ts";
 
@@ -67,10 +68,9 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   await printAffectedData(this, node);
   if (!options.volumes) await printUnusedData(this, node);
   await printConsequences(this, node, copies);
-  const query = { ref: id, remove: true, volumes: options.volumes };
   const consent = new Consent(this, { yes });
   await consent.confirm(`Remove ${name} (${node.address}) from the cluster?`, [
-    ...(await listIfSupported(client("GET /v1/nodes/{ref}/dangers", query))),
+    ...(await findNodeDangers(client, node, { remove: true, volumes: options.volumes })),
     ...deletionDangers(copies ?? [], node),
   ]);
   const abort = new AbortController();

@@ -18,6 +18,7 @@ import {
 } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { VOLUME_REF, VOLUME_REFS } from "../../base/refs.ts";
+import { findPromotionDangers } from "../../operations/nodes/find-dangers.ts";
 import { warnIfLeavingHostData } from "../../operations/volumes/node-change-warnings.ts";
 import { renderDeletions, waitForDeletions } from "../../operations/volumes/pending-deletions.ts";
 import { waitForTransfer } from "../../operations/volumes/wait-for-transfer.ts";
@@ -379,9 +380,7 @@ const volumePromote = buildCommand<YesFlag, [string], CliContext>({
         formatAge: (time) => formatAge(time, this.nowMs()),
       });
       for (const warning of warnings) printInfo(this, `warning: ${warning}`);
-      // The promotion itself reports what prevents it.
-      const plan = await client("POST /v1/volumes/{ref}/promote", { ref: id, dryRun: true }).catch(() => undefined);
-      await consent.confirm("Use the copy?", plan?.dangers);
+      await consent.confirm("Use the copy?", await findPromotionDangers(client, before));
     }
     const copiedTogether = volumesCopiedWith(await client("GET /v1/volumes"), id);
     const promoted = await consent.send((options) => client("POST /v1/volumes/{ref}/promote", { ref: id }, options));

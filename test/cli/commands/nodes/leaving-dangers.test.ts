@@ -1,6 +1,7 @@
 // Tests which drains and removals of a node are dangers, and which are not.
 
 import { expect, test } from "vitest";
+import { Harness } from "../../harness.ts";
 import { localProject } from "../../local-project.ts";
 import { N1, N2, serveShop } from "../../served-shop.ts";
 
@@ -91,4 +92,26 @@ test("the removal of a lost node is no danger, because its services are down alr
   const { client, backend } = await serveShop();
   backend.model.lose(N1);
   expect(await client("GET /v1/nodes/{ref}/dangers", { ref: "n1", remove: true })).toEqual([]);
+});
+
+test.each([
+  ["node drain n1", "another node can run the services of n1"],
+  ["node rm n1", "another node can run the services of n1"],
+  ["volume promote shop_data", "the copy of shop_data has the current data"],
+])("%s needs consent if the coordinator is too old to find dangers", async (line, question) => {
+  const { client, backend, id } = await serveShop();
+  const { model } = backend;
+  model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: model.nowMs });
+  const changes: unknown[] = [];
+  const older = new Proxy(client, {
+    apply: (target, _this, args: readonly unknown[]): unknown => {
+      if (!String(args[0]).startsWith("GET ")) changes.push(args[0]);
+      return args[0] === "GET /v1/version" ? Promise.resolve({ protocol: 11 }) : Reflect.apply(target, undefined, args);
+    },
+  });
+  const cli = new Harness({ client: older });
+  expect(await cli.run(...line.split(" "))).toBe(4);
+  expect(cli.screen).toContain(`the coordinator is too old to check whether ${question}`);
+  expect(changes).toEqual([]);
+  expect(model.state.node.get(N1)?.availability).toBe("active");
 });
