@@ -100,7 +100,8 @@ const stackRm = buildCommand<StackRmFlags, string[], CliContext>({
   },
   async func(flags, ...stacks) {
     const consent = new Consent(this, flags);
-    if (flags.volumes || this.cluster.current.name !== undefined)
+    // The cluster is chosen first, so that the question names it.
+    if (this.cluster.current.name !== undefined || flags.volumes)
       await consent.confirm(
         `Remove ${stacks.join(", ")}${flags.volumes ? " and delete the data of the volumes" : ""}?`,
       );
