@@ -132,3 +132,10 @@ export function deploy(
   const options = ifMatch === undefined ? {} : { ifMatch };
   return client("PUT /v1/stacks/{name}", { name: spec.name, body: spec, ...query }, options);
 }
+
+/** Deploys with consent to the dangers that a dry run shows. */
+export async function deployAnyway(client: DavitClient, spec: StackSpec): Promise<DeployView> {
+  const { dangers = [] } = await deploy(client, spec, { dryRun: true });
+  const consent = dangers.map(({ id }) => id);
+  return await client("PUT /v1/stacks/{name}", { name: spec.name, body: spec }, { consent });
+}

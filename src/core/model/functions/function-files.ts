@@ -37,7 +37,7 @@ export const FILE_VARIABLES = {
   writesAnywhere: "DAVIT_FUNCTION_WRITES_ANYWHERE",
   /** Set if the project's folder is sent as it is: `auto`, or the command that the user has given. */
   start: "DAVIT_FUNCTION_START",
-  /** Set if files that Git ignores are left out. Functions that davit 0.4.0 or earlier has created get them. */
+  /** Tells a command line of davit 0.6.0 to leave out the files that Git ignores. */
   omitsIgnored: "DAVIT_FUNCTION_OMITS_IGNORED",
   /** Set if the files exceed what agents of davit 0.3.0 unpack. */
   isLarge: "DAVIT_FUNCTION_LARGE",

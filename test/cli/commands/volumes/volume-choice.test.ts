@@ -5,7 +5,7 @@ import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { cancelTransfer, completeTransfer, nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
-import { deploy } from "#test/api/serving.ts";
+import { deploy, deployAnyway } from "#test/api/serving.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf, withPerReplicaVolumes } from "#test/fakes/stacks.ts";
@@ -164,7 +164,7 @@ test("a replica that returns waits for the node on which `volume rm --keep-data`
 
 test("`service rollback` warns if the earlier version mounts another volume", async () => {
   const { backend, client } = await serveShop();
-  await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_v2" })]));
+  await deployAnyway(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_v2" })]));
   backend.run(60_000);
   const cli = new Harness({ client });
   expect(await cli.run("service", "rollback", "shop_store", "--detach"), cli.stderr).toBe(0);

@@ -8,7 +8,7 @@ import { recordDataDeleted } from "#core/commands/volumes/volume-deletions.ts";
 import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
-import { deploy, serve } from "#test/api/serving.ts";
+import { deploy, deployAnyway, serve } from "#test/api/serving.ts";
 import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { Harness } from "../../harness.ts";
 
@@ -140,7 +140,7 @@ test("`volume prune --all` keeps a volume that davit has found on a host, until 
 
 test("`volume prune --all` keeps a volume that a service has left in a rollback, unless it is named", async () => {
   const { backend, client, cli, prune } = await serveMovedVolume();
-  await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_renamed" })]));
+  await deployAnyway(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_renamed" })]));
   backend.run(60_000);
   expect((await prune("--all")).join()).not.toContain("shop_data on n2");
   expect(await cli.run("service", "rollback", "shop_store", "--detach"), cli.stderr).toBe(0);
@@ -155,7 +155,7 @@ test("`volume prune --all` keeps a volume that a service has left in a rollback,
 
 test("`rollout abort` warns if the service returns to another volume", async () => {
   const { backend, client, cli } = await serveMovedVolume();
-  await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_renamed" })]));
+  await deployAnyway(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_renamed" })]));
   backend.run(100);
   expect(await cli.run("rollout", "abort", "shop_store", "--detach"), cli.stderr).toBe(0);
   expect(cli.stderr).toContain("What it has written since stays in shop_renamed");
