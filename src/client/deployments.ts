@@ -7,6 +7,10 @@ export function describeOutcome({ outcome, failedServices }: DeploymentView): st
   return outcome === "failed" && failedServices.length > 0 ? `failed: ${failedServices.join(", ")}` : outcome;
 }
 
+export function describeAuthor({ by, person }: Pick<DeploymentView, "by" | "person">): string {
+  return by === "socket" ? (person ?? "local user") : (by ?? "");
+}
+
 /** Returns an empty text for an ordinary deployment. */
 export function describeRollback({ isRollback, returnsTo }: DeploymentView): string {
   if (!isRollback) return "";

@@ -1,7 +1,7 @@
 // Defines the `davit rollout` commands: list rollouts, control a running one, and show the history of a stack or a service.
 
 import { buildCommand } from "@stricli/core";
-import { describeOutcome, describeRollback, describeVersions } from "#client/deployments.ts";
+import { describeAuthor, describeOutcome, describeRollback, describeVersions } from "#client/deployments.ts";
 import { formatAge, shortImage } from "#client/units.ts";
 import type { RolloutView, VersionHistoryView } from "#contract/services/rollouts.ts";
 import type { DeploymentView } from "#contract/services/stacks.ts";
@@ -190,10 +190,6 @@ function renderDeployments(
     rows,
     width,
   );
-}
-
-function describeAuthor({ by, person }: Pick<DeploymentView, "by" | "person">): string {
-  return by === "socket" ? (person ?? "local user") : (by ?? "");
 }
 
 export function renderHistory(versions: readonly VersionHistoryView[], nowMs: number, width?: number): string {

@@ -1,5 +1,6 @@
 // Finds the danger that a stale checkout undoes what somebody has deployed from a newer commit.
 
+import { describeAuthor } from "#client/deployments.ts";
 import type { VersionSource } from "#contract/services/service-spec.ts";
 import type { DeploymentView } from "#contract/services/stacks.ts";
 import { type Danger, ignoreNotFound } from "#core/base/errors.ts";
@@ -18,8 +19,9 @@ export async function findOlderCommitDangers(
   if (local === undefined) return [];
   const client = await context.client();
   const history = await client("GET /v1/stacks/{name}/deployments", { name: stack }).catch(ignoreNotFound);
-  const { source: running, by = "", person = by, createdAt = "" } = runningDeployment(history ?? []) ?? {};
-  if (running === undefined || running.commit === local.commit) return [];
+  const deployment = runningDeployment(history ?? []);
+  const running = deployment?.source;
+  if (deployment === undefined || running === undefined || running.commit === local.commit) return [];
   const isAncestor = (older: VersionSource, newer: VersionSource): Promise<boolean> =>
     runGit(context, folder, "merge-base", "--is-ancestor", older.commit, newer.commit).then(
       () => true,
@@ -30,8 +32,8 @@ export async function findOlderCommitDangers(
     (await isAncestor(local, running)) || (isNewerOnBranch(running, local) && !(await isAncestor(running, local)));
   if (!isOlder) return [];
   const [ours, theirs] = [local, running].map(({ commit }) => commit.slice(0, SHORT_COMMIT_CHARS));
-  const when = formatUtcMinute(Date.parse(createdAt));
-  const message = `this checkout is at commit ${ours}, and would undo the newer commit ${theirs}, which ${person} deployed to ${stack} at ${when}`;
+  const when = formatUtcMinute(Date.parse(deployment.createdAt));
+  const message = `this checkout is at commit ${ours}, and would undo the newer commit ${theirs}, which ${describeAuthor(deployment)} deployed to ${stack} at ${when}`;
   return [
     {
       kind: "older_commit",
