@@ -46,7 +46,7 @@ export async function deployStack(
   flags: WaitFlags & SendFlags & { readonly forceRecreate?: boolean },
 ): Promise<readonly ServiceView[]> {
   const client = await context.client();
-  const { stack, merged, isPartial = false, startedAtMs } = loaded;
+  const { stack, merged, isPartial = false, startedAtMs = context.nowMs() } = loaded;
   await requireFunctionSupport(client, stack);
   if (stack.services.length === 0)
     throw new DavitError(
@@ -64,13 +64,13 @@ export async function deployStack(
   if (flags.forceRecreate === true) awaitedServices.push(...(await restartUnchanged(context, plan, awaitedServices)));
   const awaitedById = new Map(awaitedServices.map((service) => [service.id, service]));
   const lines = resultLines({ stack, isPartial, services: servicesAfter }, startedAtMs, context.nowMs);
-  const waitFlags = { ...flags, describeServing: lines?.serving };
+  const waitFlags = { ...flags, describeServing: lines.serving };
   const progress = await waitForDeployment(context, plan, [...awaitedById.values()], waitFlags);
   if (flags.detach || isDetached(context)) return servicesAfter;
   await checkEdits();
   await warnAboutVolumes(plan, true);
   await printPorts(context, servicesAfter, plan);
-  if (lines !== undefined) printInfo(context, lines.deployed(progress));
+  if (loaded.startedAtMs !== undefined) printInfo(context, lines.deployed(progress));
   return servicesAfter;
 }
 

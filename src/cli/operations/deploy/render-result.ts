@@ -24,13 +24,11 @@ type ResultLines = {
   readonly deployed: (progress: readonly ProgressView[]) => string;
 };
 
-/** Without `startedAtMs`, the caller prints the addresses itself. */
 export function resultLines(
   deployment: Omit<Deployment, "progress">,
-  startedAtMs: number | undefined,
+  startedAtMs: number,
   nowMs: () => number,
-): ResultLines | undefined {
-  if (startedAtMs === undefined) return undefined;
+): ResultLines {
   return {
     serving: (progress) => renderServing({ ...deployment, progress }, nowMs() - startedAtMs),
     deployed: (progress) => renderResult({ ...deployment, progress }, nowMs() - startedAtMs),

@@ -28,6 +28,20 @@ test("a deployment prints its addresses when it serves, and succeeds only after 
   expect(cli.stderr).toMatch(/✓ shop_web.*\nshop is deployed/);
 });
 
+test("a function's update prints its address when it serves too", async () => {
+  const { davit, harness, backend } = await localProject("", { "a.ts": "export default { fetch() {} };" });
+  const line = "function deploy a.ts --host shop.test -e";
+  expect((await davit(`${line} A=1 -d`)).code).toBe(0);
+  const cli = harness();
+  const done = cli.run(...`${line} A=2`.split(" "));
+  await until(() => cli.hasProgress);
+  backend.run(4_000);
+  await until(() => cli.stderr.includes("for an early crash"));
+  expect(cli.stderr).toMatch(/^fn-a is up \(.*\): https:\/\/shop\.test/m);
+  backend.run(60_000);
+  expect(await done).toBe(0);
+});
+
 test("a crash in the monitor time fails a deployment without any flag", async () => {
   const { backend, cli, done } = await monitoredUpdate();
   await until(() => cli.stderr.includes("watching"));
