@@ -73,6 +73,36 @@ describe("a short name on a shared network", () => {
   });
 });
 
+describe("a service that leaves the file", () => {
+  const DB = { expose: [5432] };
+  const calling = (name: string) => ({ environment: { DATABASE_URL: `postgres://app@${name}/app` } });
+  const after = (name: string, more = {}) => ({ depends_on: [name], ...more });
+
+  test.each<[string, object, Services, boolean]>([
+    ["a URL still names it", calling("db"), { app: calling("db"), pg: DB }, true],
+    ["a URL has its full name", calling("shop_db"), { app: calling("shop_db") }, true],
+    ["only depends_on follows its renaming", after("db"), { app: after("pg"), pg: DB }, true],
+    ["the URL follows its renaming", calling("db"), { app: calling("pg"), pg: DB }, false],
+    ["the image follows its renaming", after("db"), { app: after("pg", { image: "app:2" }), pg: DB }, false],
+    [
+      "its name stays as an alias",
+      after("db", calling("db")),
+      { app: after("pg", calling("db")), pg: { ...DB, networks: { default: { aliases: ["db"] } } } },
+      false,
+    ],
+    ["it only leaves depends_on", after("db"), { app: {} }, false],
+    ["its name is only a word", {}, { app: { command: "run db", environment: { POSTGRES_DB: "db" } } }, false],
+    ["its caller leaves too", calling("db"), { site: {}, other: {} }, false],
+  ])("is a danger or not if %s", async (_, app, next, isDanger) => {
+    const { deploy } = await cluster();
+    expect((await deploy("shop", { app, db: DB, other: {} })).code).toBe(0);
+    const { code, said } = await deploy("shop", { other: {}, ...next });
+    expect([code, said.includes("shop_db would be removed, but shop_app")], said).toEqual([isDanger ? 4 : 0, isDanger]);
+    await deploy("shop", { other: {}, ...next }, "--yes");
+    expect((await deploy("shop", { other: { image: "app:3" }, ...next })).code).toBe(0);
+  });
+});
+
 describe("a published port", () => {
   async function publicCluster(host = "203.0.113.7") {
     const shop = await cluster();
@@ -135,6 +165,7 @@ describe("a deployment from another commit", () => {
     const { deploy } = await deployFrom(steps);
     const { said, ...result } = await deploy();
     expect([result.code, said.includes("would undo the newer commit")], said).toEqual([code, code === 4]);
+    expect(said).not.toContain("which socket deployed");
     await deploy(" --yes");
     expect((await deploy()).code).toBe(0);
   });

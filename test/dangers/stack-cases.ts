@@ -83,6 +83,10 @@ export const STACK_CASES = {
     await shop.davit("deploy --detach --name prod");
     return { ...shop, command: "service rm shop_db --detach" };
   },
+  name_lost: () => {
+    const fileOf = (db: string) => `${db}: {image: db, expose: [5432]}, web: {image: web, environment: [DB_HOST=db]}`;
+    return deployed(fileOf("db"), fileOf("postgres"));
+  },
   database_port_public: async () => {
     // The coordinator finds this danger, and must do so before the image is built.
     const shop = await deployed("web: {image: web}", "web: {build: .}, db: {image: db, ports: ['5432:5432']}");

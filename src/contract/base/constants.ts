@@ -226,6 +226,8 @@ export type DangerKind =
   | "data_left_behind"
   /** A short name on a shared network would lead to another stack. */
   | "name_leads_elsewhere"
+  /** A deployment would remove a service that another one still calls. */
+  | "name_lost"
   | "database_port_public"
   /** A confined token's pattern covers a new stack that is no preview. */
   | "open_to_token"

@@ -92,6 +92,18 @@ test("staging cannot lose its db to production's on a shared network unasked", a
   await waitUntil("the danger was real", 60_000, async () => (await strayWrites()) !== "");
 });
 
+test("a renamed db does not leave its caller without it unasked, and the hint keeps the name", async () => {
+  const app = redis(1, { environment: { DB_HOST: "db" } });
+  const { must, write, expectDanger } = open("renamed", { app, db: redis() });
+  const ping = async () => expect(await must("davit exec app redis-cli -h db ping")).toBe("PONG");
+  await must(DEPLOY);
+  write({ app, cache: redis(1, { networks: { default: { aliases: ["db"] } } }) });
+  await must("davit deploy");
+  await ping();
+  write({ app, store: redis() });
+  await expectDanger(DEPLOY, "renamed_app still has the name db", ping);
+});
+
 test("a stale checkout does not undo a newer deployment", async () => {
   const { must, write, expectDanger } = open("commits", { app: redis() });
   await must(

@@ -7,6 +7,7 @@ import { DavitError } from "../../base/errors.ts";
 import { dashboardOf } from "../../facts/access/dashboard.ts";
 import { deploymentsOf } from "../../facts/cluster/deployments.ts";
 import { findLeftData } from "../../facts/dangers/left-data.ts";
+import { lostNameDangers } from "../../facts/dangers/lost-names.ts";
 import { ambiguousNameWarnings } from "../../facts/dangers/shared-names.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { findKeptImage, keptImageWarnings } from "../../facts/services/rolled-back-images.ts";
@@ -118,6 +119,7 @@ function deployScope(
     const outcome = deploy.changeSet.finish(undefined);
     checkCancelsDataRollback(state, spec.name, outcome.changes);
     const leftData = findLeftData(state, spec);
+    const after = stateAfter(state, outcome.changes);
     const warnings = [
       ...(isWhole
         ? unlistedVolumeWarnings(state, spec, keptServices)
@@ -127,7 +129,7 @@ function deployScope(
       ...serviceWarnings(state, spec.services),
       ...sharedVolumeWarnings(state, spec, allServices),
       ...leftData.warnings,
-      ...ambiguousNameWarnings(state, stateAfter(state, outcome.changes)),
+      ...ambiguousNameWarnings(state, after),
       ...missingStandbyWarnings(spec.services, context),
       ...keptImageWarnings(state, desired),
       ...deploy.warnings,
@@ -136,7 +138,8 @@ function deployScope(
     const isResolved = (item: MissingItem): boolean =>
       (isWhole && isPartOfStack(item, spec.name)) || isInDeployment(item, spec, secrets);
     const result = { stack: spec.name, steps: deploy.steps, warnings };
-    return withMissingItemsResolved(state, isResolved, { ...outcome, result, dangers: leftData.dangers });
+    const dangers = [...leftData.dangers, ...lostNameDangers(state, after)];
+    return withMissingItemsResolved(state, isResolved, { ...outcome, result, dangers });
   };
 }
 

@@ -65,7 +65,7 @@ function nameChanges(beforeState: State, afterState: State): readonly NameChange
     .flatMap((caller) => contested.flatMap((name) => changeFor(caller, earlierSpecs.get(caller.name), name) ?? []));
 
   function changeFor(caller: ServiceSpec, earlier: ServiceSpec | undefined, name: string): NameChange | undefined {
-    const [old, now] = [resolve(before, earlier ?? caller, name), resolve(after, caller, name)];
+    const [old, now] = [resolveName(before, earlier ?? caller, name), resolveName(after, caller, name)];
     const [from] = old;
     const to = now.find(({ stack }) => stack !== caller.stack && !old.some((one) => one.stack === stack));
     if (from === undefined || to === undefined) return undefined;
@@ -78,7 +78,7 @@ function nameChanges(beforeState: State, afterState: State): readonly NameChange
 }
 
 /** A service that is leaving its stack counts as gone, because its removal needs no further command. */
-function namesOf(state: State): Names {
+export function namesOf(state: State): Names {
   const specs = [...state.service.values()]
     .filter(({ leaving, oneOffSourceId }) => (leaving ?? oneOffSourceId) === undefined)
     .map((service) => specOf(state, service))
@@ -106,7 +106,7 @@ function sharedNetworksOf(specs: readonly ServiceSpec[]): ReadonlySet<string> {
 }
 
 /** The order is that of the nodes' name servers: a link, the own stack, trusted stacks, and then confined ones. */
-function resolve({ holders }: Names, caller: ServiceSpec, name: string): readonly ServiceSpec[] {
+export function resolveName({ holders }: Names, caller: ServiceSpec, name: string): readonly ServiceSpec[] {
   if (caller.links?.some((link) => link.name.toLowerCase() === name) === true) return [];
   const visible = (holders.get(name) ?? []).filter(({ network }) =>
     caller.template.networks.some((one) => one.network === network),

@@ -28,12 +28,18 @@ export function usedServiceNames(spec: ServiceSpec): readonly string[] {
   return [...(spec.dependsOn ?? []).map(({ service }) => service), ...namedHosts(spec)];
 }
 
-function namedHosts({ stack, links = [], template: { container } }: ServiceSpec): readonly string[] {
+function namedHosts(spec: ServiceSpec): readonly string[] {
+  const { stack, links = [] } = spec;
+  const hosts = hostsNamedBy(spec);
+  const inStack = stack === undefined ? [] : hosts.map((host) => `${stack}_${host}`);
+  return [...links.map(({ service }) => service), ...hosts, ...inStack];
+}
+
+/** Returns the words of its variables and commands that look like host names. */
+export function hostsNamedBy({ template: { container } }: ServiceSpec): readonly string[] {
   const { env, entrypoint = [], command = [] } = container;
-  const hosts = [
+  return [
     ...[...Object.values(env), ...entrypoint, ...command].flatMap((text) => text.match(HOST_IN_ADDRESS) ?? []),
     ...Object.entries(env).flatMap(([name, value]) => (HOST_VARIABLE.test(name) ? value : [])),
   ];
-  const inStack = stack === undefined ? [] : hosts.map((host) => `${stack}_${host}`);
-  return [...links.map(({ service }) => service), ...hosts, ...inStack];
 }
