@@ -1,9 +1,8 @@
 // Builds the requests with which an update compares the answers of a route before and after it. Any crawler sends such
 // requests, so they go only to routes that are open to all. Pure.
 
-import { addressOfRoute, publicRoutesOf } from "../facts/services/served-ports.ts";
+import { addressOfRoute, type PublicRoute, publicRoutesOf } from "../facts/services/served-ports.ts";
 import type { RouteRequest, TaskAssignment } from "../model/assignments.ts";
-import type { IngressSpec } from "../model/network/ingress.ts";
 import type { RouteCheck, ServiceVersion, Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { routedVersionOf } from "./readiness-ports.ts";
@@ -17,20 +16,25 @@ export function routeRequestFields(
   state: State,
   task: Task,
   version: ServiceVersion,
-): Pick<TaskAssignment, "routeRequest" | "frontRequests"> {
+): Pick<TaskAssignment, "routeRequest" | "frontRequests" | "frontFailure"> {
   return { ...routeRequestField(state, task, version), ...frontRequestsField(state, task, version) };
 }
 
 /** An old task gets the request of the version that replaces it. */
-function routeRequestField(state: State, task: Task, version: ServiceVersion): Pick<TaskAssignment, "routeRequest"> {
+function routeRequestField(
+  state: State,
+  task: Task,
+  version: ServiceVersion,
+): Pick<TaskAssignment, "routeRequest" | "frontFailure"> {
   const { routeCheck: check } = task;
   if (check === undefined) return {};
+  if (check.role === "failed") return { frontFailure: check.reason };
   const [route] = publicRoutesOf(((check.role === "old" && routedVersionOf(state, task)) || version).spec);
   return route === undefined ? {} : { routeRequest: { role: roleOf(check), ...requestFor(route) } };
 }
 
 /** The answers of a task that serves already are only reported. */
-function roleOf(check: RouteCheck): RouteRequest["role"] {
+function roleOf(check: Exclude<RouteCheck, { role: "failed" }>): RouteRequest["role"] {
   if (check.role === "old" || check.isServing === true) return "old";
   return check.isExcused === true ? "excused" : "new";
 }
@@ -45,7 +49,7 @@ function frontRequestsField(state: State, task: Task, version: ServiceVersion): 
   return { frontRequests: { id, requests: asked.map((route) => ({ role: "front", ...requestFor(route) })) } };
 }
 
-function requestFor(route: IngressSpec): Omit<RouteRequest, "role"> {
+function requestFor(route: PublicRoute): Omit<RouteRequest, "role"> {
   const { host, path, port, tls, stripPath, requestHeaders } = route;
   const isStripped = stripPath === true && path !== "/";
   const headers = Object.entries({

@@ -80,6 +80,8 @@ export type TaskAssignment = {
   readonly routeRequest?: RouteRequest;
   /** The agent sends these requests to the task, and reports `frontReply`. */
   readonly frontRequests?: { readonly id: string; readonly requests: readonly RouteRequest[] };
+  /** Why a route in front of the task fails its first attempt. The agent ends that, and reports `dataCheck`. */
+  readonly frontFailure?: string;
   /** Set if the task is not ready before it accepts a connection on some port, however long that takes. */
   readonly mustListen?: true;
   /** The agent reports `isListening`. */

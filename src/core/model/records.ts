@@ -420,10 +420,11 @@ export type Task = {
 /**
  * In an update, a new task must answer a request of its route if an old one does. While it `isExcused`, it only waits:
  * an old task still serves, or a service that it may call is starting. While it `isServing`, it gets requests although
- * it has not answered so.
+ * it has not answered so. It has `failed` if a route in front of its service has stopped working.
  */
 export type RouteCheck =
   | { readonly role: "old" }
+  | { readonly role: "failed"; readonly reason: string }
   | { readonly role: "new"; readonly oldTaskId: TaskId; readonly isExcused?: true; readonly isServing?: true };
 
 /** The routes that a task is asked for, because a service behind it is updated. A new `id` needs new answers. */

@@ -86,6 +86,8 @@ function describeTaskEdit(step: Extract<Step, { kind: "resize" | "excuse" | "rou
     case "excuse":
       return `attempt ${step.attempts} of ${name} may fail, because a service that it calls is being updated`;
     case "routeCheck":
+      if ("check" in step && step.check?.role === "failed")
+        return `stop ${name} to compare its data: ${step.check.reason}`;
       return `${name} gets ${("question" in step ? step.question : step.check) === undefined ? "no more" : "test"} requests of its route`;
   }
 }

@@ -140,13 +140,21 @@ describe("a task that replaces one with a route", () => {
     expect(await after(10_000)).toMatchObject({ healthy: true, attempt: 1, reason: "" });
   });
 
+  const mounts = [{ kind: "bind", source: "/srv/shop", target: "/data", readOnly: false }] as const;
+  const WITH_DATA = { watchesData: true, container: { ...taskAssignmentOf(1).container, mounts } } as const;
+
   test("with data is stopped once after 20 s of status 500, so that its data can be compared", async () => {
-    const { container } = taskAssignmentOf(1);
-    const mounts = [{ kind: "bind", source: "/srv/shop", target: "/data", readOnly: false }] as const;
-    const withData = { ...asking("new"), watchesData: true, container: { ...container, mounts } } as const;
-    const { after } = await started(withData, answering(500));
+    const { after } = await started({ ...asking("new"), ...WITH_DATA }, answering(500));
     expect(await after(20_200)).toMatchObject({ state: "failed", reason: expect.stringContaining("status 500") });
     expect(await after(120_000)).toMatchObject({ state: "running", attempt: 2, healthy: false });
+  });
+
+  test("with data is also stopped once if a route in front of it fails", async () => {
+    const { world, after } = await started({ ...ROUTED, ...WITH_DATA }, answering(200));
+    expect((await after(30_000))?.healthy).toBe(true);
+    await world.assign(taskAssignmentOf(1, { ...ROUTED, ...WITH_DATA, frontFailure: "its proxy gives status 500" }));
+    expect(await after(50)).toMatchObject({ state: "failed", reason: "its proxy gives status 500" });
+    expect(await after(120_000)).toMatchObject({ state: "running", attempt: 2, healthy: true });
   });
 
   test.each([503, 0])("gets requests after 20 s of the answer %i, and goes on reporting it", async (status) => {

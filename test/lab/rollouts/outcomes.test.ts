@@ -18,15 +18,17 @@ afterAll(() => cluster.down());
 type Keys = Readonly<Record<string, unknown>>;
 type Change = { readonly environment?: Keys; readonly app?: Keys; readonly others?: Keys; readonly deadline?: string };
 
-/** Deploys the release v1 of an application that has the route itself, or stands behind nginx. */
-async function deployed(name: string, front: "routed" | "nginx", first: Change = {}) {
-  const site = openSite(cluster, name);
+/** Deploys the release v1 of an application that has the route itself, or stands behind nginx. `port` replaces the route. */
+async function deployed(name: string, front: "routed" | "nginx", first: Change = {}, port?: number) {
+  const site = openSite(cluster, name, port);
   site.write("nginx.conf", APPLICATIONS["nginx-gunicorn"].nginx);
-  const ingress = (port: number) => [{ host: `${name}.test`, port }];
+  const ingress = (target: number) => (port === undefined ? [{ host: `${name}.test`, port: target }] : []);
+  const ports = (target: number) => (port === undefined ? [] : [`${port}:${target}`]);
   const web = {
     image: `${lab.registry}/apps:nginx-1`,
     volumes: ["./nginx.conf:/etc/nginx/conf.d/default.conf:ro"],
     depends_on: ["app"],
+    ports: ports(80),
     "x-davit": { ingress: ingress(80) },
   };
   const deploy = async (release: string, exitCode: number, change: Change = {}, line = "davit deploy") => {
@@ -36,6 +38,7 @@ async function deployed(name: string, front: "routed" | "nginx", first: Change =
       init: true,
       volumes: ["./outcome.py:/outcome.py:ro"],
       environment: { RELEASE: release, ...change.environment },
+      ...(front === "routed" && { ports: ports(8000) }),
       // The default of ten minutes would only make the tests slower.
       "x-davit": {
         ...(front === "routed" && { ingress: ingress(8000) }),
@@ -89,6 +92,24 @@ describe("a broken version ends with exit code 6", { concurrent: true, timeout: 
     expect(await site.tasks("web")).toMatchObject(webTasks.map(({ id }) => ({ id })));
   });
 
+  test.each([
+    ["routed", "503", 8101],
+    ["nginx", "500", 8102],
+  ] as const)("at a published port, one goes back too (%s, status %s)", async (front, STATUS, port) => {
+    const { deploy, answer } = await deployed(`port-${front}`, front, {}, port);
+    const output = await deploy("v2", 6, { environment: { STATUS }, deadline: "45s" });
+    expect([output, await answer()]).toEqual([expect.stringContaining(`GET localhost:${port}/`), V1]);
+  });
+
+  test("new code with a volume behind nginx goes back, unless it has changed its data", async () => {
+    const script = "[ $$RELEASE != v3 ] || date >/data/format; exec python3 /outcome.py";
+    const app = { command: ["sh", "-c", script], volumes: ["./outcome.py:/outcome.py:ro", "data:/data"] };
+    const { deploy, answer } = await deployed("stored", "nginx", { app });
+    const broken = { app: { ...app, image: `${lab.registry}/apps:python-2` }, environment: { STATUS: "500" } };
+    expect([await deploy("v2", 6, broken), await answer()]).toEqual([expect.stringContaining("rolled back"), V1]);
+    expect(await deploy("v3", 6, broken)).toMatch(/paused.*\/data\/format has changed/);
+  });
+
   test("one that crashes after 4 s goes back", async () => {
     const { deploy, answer } = await deployed("crash", "routed");
     for (const line of ["davit deploy", IN_TERMINAL]) {
@@ -123,6 +144,21 @@ describe("an ordinary update succeeds", { concurrent: true, timeout: 400_000 }, 
     const { deploy, answer } = await deployed(`slow-${front}`, front);
     const output = await deploy("v2", 0, { environment: { STATUS: "503", ERROR_SECONDS: "30" } });
     expect([output, await answer()]).toEqual([expect.not.stringContaining("warning"), '200 "v2"']);
+  });
+
+  test.each([
+    ["stays silent", "c.append(s.accept())", 8103],
+    ["hangs up", "s.accept()[0].close()", 8104],
+  ])("if the program at its web port speaks no HTTP, and %s", async (_, serve, port) => {
+    const program = `import socket\ns, c = socket.create_server(("", 5000)), []\nwhile True: ${serve}`;
+    const site = openSite(cluster, `raw-${port}`);
+    for (const version of [1, 2]) {
+      const app = { image: `${lab.registry}/apps:python-${version}`, command: ["python3", "-c", program], init: true };
+      const keys = { ...app, ports: [`${port}:5000`], volumes: ["data:/data"] };
+      site.write("compose.yaml", { services: { app: keys }, volumes: { data: {} } });
+      const { exitCode, stderr } = await site.run("davit deploy");
+      expect([exitCode, stderr]).toEqual([0, expect.not.stringContaining("warning")]);
+    }
   });
 
   test("if its route is in maintenance, has failed before, or is removed", async () => {

@@ -2,6 +2,7 @@
 // them. Pure.
 
 import type { IngressSpec } from "../../model/network/ingress.ts";
+import { isAnyAddress } from "../../model/network/published-port.ts";
 import type { Task, TaskStatus } from "../../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 
@@ -62,15 +63,28 @@ export const SERVER_ERROR_STATUS = 500;
 /** Programs that listen early answer with errors for some seconds. Requests are held for longer than this. */
 export const ROUTE_ANSWER_WAIT_MS = 20_000;
 
-/** Returns the routes that anybody can ask with HTTP/1.1, the shortest path first. */
-export function publicRoutesOf({ ingress = [] }: ServiceSpec): readonly IngressSpec[] {
-  return ingress
+/** A request to any other port might be taken for data, or be logged as an attack. */
+const USUAL_HTTP_PORTS: ReadonlySet<number> = new Set([80, 3000, 5000, 8000, 8080]);
+
+export type PublicRoute = Pick<IngressSpec, "host" | "path" | "port" | "tls" | "stripPath" | "requestHeaders">;
+
+/** Returns what anybody can ask with HTTP/1.1: the routes, the shortest path first, and then the published web ports. */
+export function publicRoutesOf({ ingress = [], template }: ServiceSpec): readonly PublicRoute[] {
+  const routes = ingress
     .filter(({ host, protocol, redirectTo }) => !host.startsWith("*") && (protocol ?? redirectTo) === undefined)
     .filter(({ users, allow, deny }) => (users ?? allow ?? deny) === undefined)
     .toSorted((a, b) => a.path.length - b.path.length);
+  const webPorts = template.ports
+    .filter(({ protocol, hostIp = "" }) => protocol === "tcp" && isAnyAddress(hostIp))
+    .filter(({ target, published }) => USUAL_HTTP_PORTS.has(target) || USUAL_HTTP_PORTS.has(published.from))
+    .filter(({ target }) => !ingress.some(({ port }) => port === target))
+    .map(({ target: port, published: { from, to } }): PublicRoute => {
+      return { host: from === to ? `localhost:${from}` : `localhost:${port}`, path: "/", port, tls: "off" };
+    });
+  return [...routes, ...webPorts];
 }
 
-export function addressOfRoute({ host, path }: IngressSpec): string {
+export function addressOfRoute({ host, path }: PublicRoute): string {
   return `${host}${path}`;
 }
 

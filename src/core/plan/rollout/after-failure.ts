@@ -18,7 +18,14 @@ export type FailureResponse =
   /** `writers` must stop at once, because their next attempt could change the data. */
   | { readonly kind: "rollback"; readonly version: ServiceVersion; readonly writers: readonly EvaluatedTask[] }
   /** `note` is added to the rollout's message. With `mayChange`, the end of a running attempt decides. */
-  | { readonly kind: "pause"; readonly note: string; readonly isDataNewer?: true; readonly mayChange?: boolean };
+  | {
+      readonly kind: "pause";
+      readonly note: string;
+      readonly isDataNewer?: true;
+      readonly mayChange?: boolean;
+      /** If these running tasks ended and had changed no data, the service could go back. */
+      readonly unchecked?: readonly EvaluatedTask[];
+    };
 
 /** `version` is the one to which the service can return. */
 export function defaultFailureResponse(
@@ -32,7 +39,7 @@ export function defaultFailureResponse(
   const hasWorked = version.stable || (isPrevious && rollout.wasHealthy === true);
   if (!hasWorked || view.mustComplete(snapshot.service)) return { kind: "pause", note: "" };
   const noteOf = (reason: string): string => `; davit did not go back to version ${version.version}, because ${reason}`;
-  const pause = (reason: string, mayChange = false): FailureResponse => ({
+  const pause = (reason: string, mayChange = false): Extract<FailureResponse, { kind: "pause" }> => ({
     kind: "pause",
     note: noteOf(reason),
     isDataNewer: true,
@@ -71,11 +78,12 @@ export function defaultFailureResponse(
   const changedPath = suspects.map(({ status }) => status?.dataCheck?.changedPath).find((path) => path !== undefined);
   if (changedPath !== undefined)
     return pause(`${changedPath} has changed since the new version started, and the old one might damage it`);
-  if (
-    (rollout.isDataNewer && !isPrevious) ||
-    suspects.some(({ status }) => status?.dataCheck === undefined || isUp(status.state))
-  )
-    return pause("the new version may have changed the data, and the old one might damage it");
+  const doubt = "the new version may have changed the data, and the old one might damage it";
+  if (rollout.isDataNewer && !isPrevious) return pause(doubt);
+  const unchecked = suspects.filter(({ status }) => status?.dataCheck === undefined || isUp(status.state));
+  if (!unchecked.every(canBeChecked)) return pause(doubt);
+  const areEnding = unchecked.every(({ record }) => record.routeCheck?.role === "failed");
+  if (unchecked.length > 0) return { ...pause(doubt, areEnding), unchecked };
   return { kind: "rollback", version, writers: writers.filter(({ isActive, isHealthy }) => isActive && !isHealthy) };
 }
 
@@ -120,6 +128,11 @@ export function mayHaveNewerData(
         status?.dataCheck === undefined || status.dataCheck.changedPath !== undefined || isUp(status.state),
     )
   );
+}
+
+/** An agent notes the data before the first attempt of an update, and compares it when that has failed. */
+function canBeChecked({ record, status, isActive }: EvaluatedTask): boolean {
+  return isActive && record.startCause === "update" && status?.attempt === 1 && isUp(status.state);
 }
 
 function isStarting({ isActive, isHealthy, status }: EvaluatedTask): boolean {

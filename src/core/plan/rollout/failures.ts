@@ -169,7 +169,7 @@ export function failRollout(
   if (!service.isRollback || response.kind === "rollback") removeUnplacedTasks(builder, snapshot, rollout);
 }
 
-function failureResponse(
+export function failureResponse(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   rollout: Rollout,

@@ -21,7 +21,7 @@ import type { UpdatePolicy } from "../../model/services/update-policy.ts";
 import type { PlanBuilder } from "../tasks/plan-builder.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts";
-import { failRollout, isProgressDeadlineExceeded, noProgressReason } from "./failures.ts";
+import { failRollout, failureResponse, isProgressDeadlineExceeded, noProgressReason } from "./failures.ts";
 import { waitsForOldTasks } from "./task-sets.ts";
 
 /** One good answer is enough. More than one task is asked, because a single one may have a fault of its own. */
@@ -144,7 +144,7 @@ function failIfFrontFails(
   const [waiting] = routes;
   if (broken !== undefined && !isStackChanging(state, snapshot.service.stack)) {
     const reason = `${describeFront(state, broken)} for ${ROUTE_ANSWER_WAIT_MS / 1_000} s, unlike before the update`;
-    failRollout(builder, snapshot, rollout, policy, reason);
+    if (!stopToCompareData(builder, snapshot, rollout, reason)) failRollout(builder, snapshot, rollout, policy, reason);
   } else if (!isProgressDeadlineExceeded(builder.view, rollout, policy)) return;
   else if (waiting === undefined) {
     const { fronts: _unanswered, ...rest } = rollout;
@@ -153,6 +153,17 @@ function failIfFrontFails(
     const reason = noProgressReason(policy, `${describeFront(state, waiting)}, unlike before the update`);
     failRollout(builder, snapshot, rollout, policy, reason, "no_progress");
   }
+}
+
+/** Only an ended attempt shows whether the data is unchanged. Its failure then decides. Returns true if it added a step. */
+function stopToCompareData(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout, reason: string): boolean {
+  const response = failureResponse(builder, snapshot, rollout);
+  const { unchecked = [] } = response.kind === "pause" ? response : {};
+  if (!unchecked.every((task) => canBeAsked(builder.view, task))) return false;
+  const running = unchecked.filter(({ record }) => record.routeCheck?.role !== "failed");
+  for (const { record } of running)
+    builder.steps.push({ kind: "routeCheck", taskId: record.id, check: { role: "failed", reason } });
+  return running.length > 0;
 }
 
 /** Gives the service's present question to some of its healthy tasks, and takes it from the others. */

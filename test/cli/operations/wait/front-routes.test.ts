@@ -69,7 +69,12 @@ async function shop(services: Readonly<Record<string, object>> = {}, protocol = 
   const use = (more: Readonly<Record<string, object | undefined>>): void =>
     write(
       "compose.yaml",
-      JSON.stringify({ name: "shop", services: { web: WEB, app: APP, ...services, ...more }, networks: { back: {} } }),
+      JSON.stringify({
+        name: "shop",
+        services: { web: WEB, app: APP, ...services, ...more },
+        networks: { back: {} },
+        volumes: { data: {} },
+      }),
     );
   use({});
   await davit("deploy -d", "1");
@@ -128,6 +133,39 @@ describe("a route in front of an updated service", () => {
     agents.after = (address) => (address === "api.test/" ? 500 : 200);
     run(40_000);
     expect(stateOf()).toBe("rolled_back");
+  });
+
+  test.each([
+    ["8080:80", ["localhost:8080/"]],
+    ["80:9000", ["localhost:80/"]],
+    ["3000", ["localhost:3000/"]],
+    ["127.0.0.1:8080:80", []],
+    ["8080:80/udp", []],
+    ["6379:6379", []],
+  ])("may be the published port %s, if that is a web port", async (port, addresses) => {
+    const { agents, run, stateOf } = await updated(500, { web: { image: "nginx", ports: [port] } });
+    run(60_000);
+    expect([[...agents.asked], stateOf()]).toEqual([addresses, addresses.length > 0 ? "rolled_back" : "completed"]);
+  });
+
+  test.each([
+    [{}, "rolled_back"],
+    [{ changedPath: "/data/db" }, "paused"],
+  ])("stops a task with data in order to compare it: %j leads to %s", async (dataCheck, outcome) => {
+    const { model, run, stateOf } = await updated(500, { app: { ...APP, volumes: ["data:/data"] } });
+    run(60_000);
+    const task = model.state.task.values().find(({ specVersion }) => specVersion === 2) ?? expect.fail("no task");
+    const reason = taskAssignment(model.state, task).frontFailure ?? "";
+    expect([stateOf(), reason]).toEqual(["watching", expect.stringContaining("gives status 500")]);
+    model.status(task.id, { state: "failed", reason, dataCheck });
+    run(20_000);
+    expect(stateOf()).toBe(outcome);
+  });
+
+  test("pauses at the deadline if a task with data does not end", async () => {
+    const { run, stateOf } = await updated(500, { app: { ...APP, volumes: ["data:/data"] } });
+    run(700_000);
+    expect(stateOf()).toBe("paused");
   });
 
   test("sends back only the changed services that it can reach", async () => {

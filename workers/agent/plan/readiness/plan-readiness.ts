@@ -36,8 +36,9 @@ export function planReadiness(
   });
   // Only an ended attempt shows whether the data is unchanged, so that the old version may return.
   const hasBrokenAnswer = readiness.kind === "notServing" && byPorts.readiness.kind === "healthy";
-  if (hasBrokenAnswer && assignment.watchesData && run.status.attempt === 1 && hasData(assignment, run))
-    return { run: markStartFailed(run, readiness.reason), wakeAtMs: nowMs };
+  const failure = hasBrokenAnswer ? readiness.reason : assignment.frontFailure;
+  if (failure !== undefined && assignment.watchesData && run.status.attempt === 1 && hasData(assignment, run))
+    return { run: markStartFailed(run, failure), wakeAtMs: nowMs };
   if (readiness.kind === "notServing") return planWith({ healthy: false, reason: readiness.reason });
   if (readiness.kind === "pending") {
     const plan = planWith(readiness.reason === undefined ? {} : { reason: readiness.reason });
