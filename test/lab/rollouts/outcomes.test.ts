@@ -107,7 +107,7 @@ describe("a broken version ends with exit code 6", { concurrent: true, timeout: 
     const { deploy, answer } = await deployed("stored", "nginx", { app });
     const broken = { app: { ...app, image: `${lab.registry}/apps:python-2` }, environment: { STATUS: "500" } };
     expect([await deploy("v2", 6, broken), await answer()]).toEqual([expect.stringContaining("rolled back"), V1]);
-    expect(await deploy("v3", 6, broken)).toMatch(/paused.*\/data\/format has changed/);
+    expect(await deploy("v3", 6, broken)).toMatch(/paused.*\/data has changed/);
   });
 
   test("one that crashes after 4 s goes back", async () => {
@@ -147,18 +147,19 @@ describe("an ordinary update succeeds", { concurrent: true, timeout: 400_000 }, 
   });
 
   test.each([
-    ["stays silent", "c.append(s.accept())", 8103],
-    ["hangs up", "s.accept()[0].close()", 8104],
-  ])("if the program at its web port speaks no HTTP, and %s", async (_, serve, port) => {
-    const program = `import socket\ns, c = socket.create_server(("", 5000)), []\nwhile True: ${serve}`;
-    const site = openSite(cluster, `raw-${port}`);
+    ["stores what arrives at port 5000", "8103:5000", 'open("/data/log", "ab").write(s.accept()[0].recv(99))'],
+    ["hangs up at a web port", "8104:8000", "s.accept()[0].close()"],
+  ])("if its program speaks no HTTP, and %s", async (_, port, serve) => {
+    const program = `import socket\ns = socket.create_server(("", ${port.slice(5)}))\nwhile True: ${serve}`;
+    const site = openSite(cluster, `raw-${port.slice(0, 4)}`);
     for (const version of [1, 2]) {
       const app = { image: `${lab.registry}/apps:python-${version}`, command: ["python3", "-c", program], init: true };
-      const keys = { ...app, ports: [`${port}:5000`], volumes: ["data:/data"] };
+      const keys = { ...app, ports: [port], volumes: ["data:/data"] };
       site.write("compose.yaml", { services: { app: keys }, volumes: { data: {} } });
       const { exitCode, stderr } = await site.run("davit deploy");
       expect([exitCode, stderr]).toEqual([0, expect.not.stringContaining("warning")]);
     }
+    expect(await site.must("davit exec app sh -c 'touch /data/log; cat /data/log'")).toBe("");
   });
 
   test("if its route is in maintenance, has failed before, or is removed", async () => {

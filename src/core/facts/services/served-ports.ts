@@ -63,8 +63,8 @@ export const SERVER_ERROR_STATUS = 500;
 /** Programs that listen early answer with errors for some seconds. Requests are held for longer than this. */
 export const ROUTE_ANSWER_WAIT_MS = 20_000;
 
-/** A request to any other port might be taken for data, or be logged as an attack. */
-const USUAL_HTTP_PORTS: ReadonlySet<number> = new Set([80, 3000, 5000, 8000, 8080]);
+/** A request to another port might be logged as an attack, or be stored: log collectors share 5000 with Flask. */
+const USUAL_HTTP_PORTS: ReadonlySet<number> = new Set([80, 3000, 8000, 8080]);
 
 export type PublicRoute = Pick<IngressSpec, "host" | "path" | "port" | "tls" | "stripPath" | "requestHeaders">;
 

@@ -142,6 +142,7 @@ describe("a route in front of an updated service", () => {
     ["127.0.0.1:8080:80", []],
     ["8080:80/udp", []],
     ["6379:6379", []],
+    ["5000:5000", []],
   ])("may be the published port %s, if that is a web port", async (port, addresses) => {
     const { agents, run, stateOf } = await updated(500, { web: { image: "nginx", ports: [port] } });
     run(60_000);
