@@ -114,6 +114,8 @@ test("the first deployment names a mount that hides the image's code, and its re
   const { folder, sh, releases } = project("mounted", { web: { ...web, volumes: [".:/app"] } });
   expect(await sh("davit deploy --build")).toMatch(/volumes\[0\]: .* Remove this line/);
   folder.write("compose.yaml", { services: { web } });
-  await sh("echo two > release && davit deploy --build");
+  // davit cannot tell the log that the task has written there from uploads.
+  expect(await sh("echo two > release && ! davit deploy --build")).toContain("no longer has the volume");
+  await sh("davit deploy --build --yes");
   expect(await releases()).toEqual(["two"]);
 });
