@@ -88,10 +88,8 @@ export function taskAssignment(
   );
   const { spec } = version;
   const { template } = spec;
-  const container = withFencingToken(
-    task,
-    withDueTime(state, task, spec, withGenericResources(template, task.generic ?? {})),
-  );
+  const withResources = withGenericResources(template, task.generic ?? {});
+  const container = withFencingToken(task, withDueTime(state, task, spec, withResources));
   const lastingHostname = lastingHostnameOf(state, task, spec, sidecars.get(task.serviceId) ?? []);
   const mainService = mainServiceOf(template);
   return {
@@ -125,8 +123,9 @@ export function taskAssignment(
     ...drainFieldsOf(state, task, spec),
     ...((task.startCause === "update" || isSuccessor(histories, version)) &&
       chosenFailureActionOf(spec) === undefined && { watchesData: true }),
-    ...(version.stable &&
-      localDataOf(container, Object.keys(task.imageVolumes ?? {})).length > 0 && { hasVersionWorked: true }),
+    ...(version.stable
+      ? localDataOf(container, Object.keys(task.imageVolumes ?? {})).length > 0 && { hasVersionWorked: true }
+      : !isJobMode(spec.mode) && { monitorMs: spec.update.monitorMs }),
     ...(mainService === undefined ? {} : { mainService }),
     ...(lastingHostname && { lastingHostname }),
     address: task.address,

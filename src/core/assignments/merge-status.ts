@@ -56,6 +56,7 @@ function hasSameDetails(a: TaskStatus, b: TaskStatus): boolean {
     a.ignoresStopSignal === b.ignoresStopSignal &&
     a.cutConnections === b.cutConnections &&
     a.hasSkippedPortWait === b.hasSkippedPortWait &&
+    a.isMonitored === b.isMonitored &&
     a.outage === b.outage &&
     a.startedAtMs === b.startedAtMs &&
     a.containerId === b.containerId &&

@@ -82,6 +82,8 @@ export type TaskAssignment = {
   readonly frontRequests?: { readonly id: string; readonly requests: readonly RouteRequest[] };
   /** Why a route in front of the task fails its first attempt. The agent ends that, and reports `dataCheck`. */
   readonly frontFailure?: string;
+  /** The monitor time of a version that is not yet stable. The agent reports `isMonitored`. */
+  readonly monitorMs?: number;
   /** Set if the task is not ready before it accepts a connection on some port, however long that takes. */
   readonly mustListen?: true;
   /** The agent reports `isListening`. */

@@ -483,6 +483,8 @@ export type TaskStatus = {
   readonly cutConnections?: number;
   /** Set if the task became ready as a worker, without waiting for the ports that its image exposes. */
   readonly hasSkippedPortWait?: true;
+  /** Set from when the task is ready until its agent has seen its process alive after the monitor time. */
+  readonly isMonitored?: true;
   /** What the task's ended attempts have done to its data. Absent if that is not known. */
   readonly dataCheck?: DataCheck;
   /** When this attempt's container started, by the agent's wall clock. */

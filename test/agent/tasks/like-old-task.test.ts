@@ -220,3 +220,21 @@ describe("a task in front of an update", () => {
     expect([(await after(60_000))?.frontReply, world.routeRequestCount]).toEqual([undefined, count]);
   });
 });
+
+describe("a task of a version that is not yet stable", () => {
+  const monitored = () => started({ ...ROUTED, monitorMs: 5_000 }, { listeners: ["any:80"] });
+
+  test("is reported as monitored until it has been ready for that time", async () => {
+    const { after } = await monitored();
+    expect(await after(4_900)).toMatchObject({ healthy: true, isMonitored: true });
+    expect(await after(200)).not.toHaveProperty("isMonitored");
+    expect(await after(60_000)).not.toHaveProperty("isMonitored");
+  });
+
+  test("stays so if its process has ended, and Docker has not said it yet", async () => {
+    const { world, after } = await monitored();
+    await after(4_900);
+    for (const { id } of world.engine.withProcess) world.engine.exitWithoutEvent(id, 3);
+    expect(await after(200)).toMatchObject({ state: "running", isMonitored: true });
+  });
+});

@@ -26,6 +26,8 @@ import { isCurrentRollout, type TaskSets, type SlotProgress, waitsForOldTasks } 
 import { planAfterBlueGreenSwitch, planTrial } from "./trial.ts";
 
 const REACHED_LATE = "the update reached edge nodes after they came back";
+/** For the report that a task has survived. A task that was added during the monitor time has its own, later end. */
+const MAX_WAIT_FOR_AGENTS_MS = 30_000;
 
 /**
  * Plans the next steps of a rollout. `taskSets` holds the tasks of both versions while they run side by side. In the
@@ -273,10 +275,15 @@ function finishMonitoring(
   rollout: Rollout,
   policy: UpdatePolicy,
 ): void {
-  if (!builder.view.isDue((rollout.convergedAtMs ?? rollout.startedAtMs) + monitorPeriodMs(snapshot, rollout, policy)))
-    return;
+  const { view } = builder;
+  const endMs = (rollout.convergedAtMs ?? rollout.startedAtMs) + monitorPeriodMs(snapshot, rollout, policy);
+  if (!view.isDue(endMs)) return;
+  const isUnconfirmed = snapshot.tasks.some(
+    (task) => task.isCurrent && task.isHealthy && task.status?.isMonitored === true && view.isResponding(task),
+  );
+  if (isUnconfirmed && !view.isDue(endMs + MAX_WAIT_FOR_AGENTS_MS)) return;
   // A command waits for the old tasks to stop, and a crash in that time must fail its update.
-  if (waitsForOldTasks(builder.view, snapshot, rollout) || rollout.fronts !== undefined) return;
+  if (waitsForOldTasks(view, snapshot, rollout) || rollout.fronts !== undefined) return;
   complete(builder, snapshot, rollout, "completed", "the new version is stable");
 }
 

@@ -177,6 +177,21 @@ test("only the new task of a service that listened must listen, and only until i
   expect(server.assignmentOf(2).mustListen).toBeUndefined();
 });
 
+test.each([
+  ["it has survived", { isMonitored: undefined }, "completed"],
+  ["it has crashed", { state: "failed", reason: "exit code 3" }, "rolled_back"],
+  ["nothing", {}, "completed"],
+] as const)("the monitor time lasts until the agent reports of the new task that %s", (what, status, outcome) => {
+  const { world, deploy, report, assignmentOf } = shop({}, { order: "start-first", monitorMs: 5_000 });
+  deploy("web:v2");
+  report(2, { ...RUNNING, healthy: true, isMonitored: true });
+  world.run(20_000);
+  expect([assignmentOf(2).monitorMs, world.state.rollout.get("web")?.state]).toEqual([5_000, "watching"]);
+  report(2, status as Partial<TaskStatus>);
+  world.run(what === "nothing" ? 20_000 : 5_000);
+  expect(world.state.rollout.get("web")?.state).toBe(outcome);
+});
+
 test("the monitor time of a first version begins again after a crash", () => {
   const world = new WorldModel();
   world.node("n1");

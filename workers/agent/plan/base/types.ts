@@ -68,6 +68,7 @@ export type TaskRun = {
   readonly startWatch?: StartWatch;
   /** What the task lacked when it was accepted as ready. It is its status's reason for a while. */
   readonly startWarning?: { readonly text: string; readonly untilMs: number };
+  readonly monitoredUntilMs?: number;
   /** The task has listened on its `requiredPorts`. Later attempts need not. */
   readonly hasOpenedRequiredPorts?: true;
 };

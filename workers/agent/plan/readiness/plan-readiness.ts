@@ -6,6 +6,7 @@ import type { TaskStatus } from "#core/model/records.ts";
 import { advanceRun, markStartFailed } from "../base/transitions.ts";
 import type { ObservedContainer, PlanInput, PortTarget, RouteTarget, TaskRun } from "../base/types.ts";
 import { hasData, type Health, skipsPortWait } from "./health.ts";
+import { planMonitorTime } from "./monitor-time.ts";
 import { planPorts } from "./ports.ts";
 import { planRouteAnswer } from "./route-answer.ts";
 
@@ -51,7 +52,10 @@ export function planReadiness(
   const reason = readiness.warning ?? resizeFailureReason(assignment, run) ?? startWarning ?? "";
   const skipped = skipsPortWait(assignment, run, container) && { hasSkippedPortWait: true as const };
   const hasImageCheck = assignment.awaits !== undefined && container.engineHealth !== undefined;
-  return planWith({ healthy: true, reason, ...skipped, ...(hasImageCheck && { hasImageCheck }) }, warned);
+  const plan = planWith({ healthy: true, reason, ...skipped, ...(hasImageCheck && { hasImageCheck }) }, warned);
+  const monitor = planMonitorTime(input, assignment, plan.run, container);
+  const wakeAtMs = Math.min(monitor.wakeAtMs ?? Infinity, plan.wakeAtMs ?? Infinity);
+  return { ...plan, run: monitor.run, ...(wakeAtMs !== Infinity && { wakeAtMs }) };
 }
 
 /** Returns why Docker rejected the new resource limits, if it did. `unresizedTo` holds their spec version. */
