@@ -155,3 +155,12 @@ test("the hint for an update with one variable keeps the other settings, and a r
   expect(await said("rollback one")).toContain("Deploy it with --backup n2:/srv/b");
   expect(await answers("one.test", "/")).toEqual(["x hi"]);
 });
+
+test("a function that throws at every request does not replace one that works", async () => {
+  write({ "typo.js": 'export default { fetch: () => new Response("good") };' });
+  await davit("function deploy typo.js --host typo.test");
+  write({ "typo.js": 'export default { fetch: () => new Respons("bad") };' });
+  const { exitCode, stderr } = await cluster.coordinator.cli(["function", "deploy", "typo.js"], { cwd });
+  expect([exitCode, stderr]).toEqual([6, expect.stringContaining("status 500")]);
+  expect(await answers("typo.test", "/")).toEqual(["good"]);
+});

@@ -3,7 +3,6 @@
 
 import { compareText } from "../../base/compare.ts";
 import type { ServiceId } from "../../base/ids.ts";
-import { isServerlessFunction } from "../../model/functions/function.ts";
 import type { FrontAnswer, FrontQuestion, Service } from "../../model/records.ts";
 import type { FrontRoute, Rollout } from "../../model/services/rollout.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
@@ -39,7 +38,7 @@ export function frontRoutesOf(state: State, service: Service): readonly FrontRou
 export function askableAddresses(front: Service, spec: ServiceSpec): readonly string[] {
   const { container } = spec.template;
   const isAway = (front.stopped ?? front.maintenance) === true || (front.idleReplicas ?? front.leaving) !== undefined;
-  if (isAway || isServerlessFunction(container) || container.networkMode !== undefined) return [];
+  if (isAway || container.networkMode !== undefined) return [];
   return publicRoutesOf(spec).slice(0, MAX_FRONT_ROUTES).map(addressOfRoute);
 }
 

@@ -9,7 +9,6 @@ import {
   SERVER_ERROR_STATUS,
   servesWithErrors,
 } from "../../facts/services/served-ports.ts";
-import { isServerlessFunction } from "../../model/functions/function.ts";
 import type { RouteCheck, Task } from "../../model/records.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts";
@@ -18,7 +17,7 @@ import type { Step } from "./step.ts";
 /** For a new task of the current version. An agent that reports no `listeningPorts` is too old to send the request. */
 export function routeCheckField({ service, version, tasks }: ServiceSnapshot, slot: number): Pick<Task, "routeCheck"> {
   const { spec } = version;
-  if (service.isRollback || service.maintenance === true || isServerlessFunction(spec.template.container)) return {};
+  if (service.isRollback || service.maintenance === true) return {};
   if (publicRoutesOf(spec).length === 0 || readinessPortsOf(spec) === undefined) return {};
   const old = tasks.find(
     ({ record, status, isActive, isHealthy, isCurrent }) =>
