@@ -38,7 +38,7 @@ const EXCLUSIVE_USES: readonly (readonly [reason: string, applies: (template: Ta
 export function orderOf(view: ClusterView, snapshot: ServiceSnapshot, slot: Slot, oldTask: EvaluatedTask): SlotOrder {
   const { service, version } = snapshot;
   const chosen = chosenOrderOf(version.spec, service.isRollback);
-  if (chosen === "stop-first") return { kind: "stop-first", reason: "that is its order" };
+  if (chosen === "stop-first") return { kind: "stop-first", reason: "its configured order says so" };
   // After a failed update, the newest task is not the one that serves.
   const serving = slot.active.find(({ isHealthy }) => isHealthy) ?? oldTask;
   const reason =
@@ -49,7 +49,7 @@ export function orderOf(view: ClusterView, snapshot: ServiceSnapshot, slot: Slot
   const nodeFor = (more: Partial<Parameters<ClusterView["simulatePlacement"]>[2]>): NodeId | undefined =>
     view.simulatePlacement(service, version.version, { ...target, ...more })?.nodeId;
   if (chosen === "start-first")
-    return nodeFor({}) === undefined ? NO_ROOM : { kind: "start-first", reason: "that is its order" };
+    return nodeFor({}) === undefined ? NO_ROOM : { kind: "start-first", reason: "its configured order says so" };
   // The order must not change where a task runs, unless that node is full.
   const usualNodeId = nodeFor({ replacedTask: serving });
   if (usualNodeId === undefined) return NO_ROOM;
