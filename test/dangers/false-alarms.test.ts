@@ -3,6 +3,7 @@
 import { execSync } from "node:child_process";
 import { describe, expect, test } from "vitest";
 import { localFolder, localProject } from "#test/cli/local-project.ts";
+import { N1, serveShop } from "#test/cli/served-shop.ts";
 
 type Services = Readonly<Record<string, object>>;
 
@@ -195,4 +196,53 @@ test("a service of an inactive profile keeps its network, volume and secret, and
   expect(namesOf()).toEqual(before.filter((name) => name !== "shop_old"));
   await davit("rollback -d");
   expect(namesOf().sort()).toEqual(before.sort());
+});
+
+test.each([
+  ["down -v --env-file staging.env", 4],
+  ["down web --env-file staging.env", 4],
+  ["stop --env-file staging.env", 4],
+  ["down -v --env-file staging.env -p shop", 0],
+  ["down -v --env-file .env", 0],
+  ["down -v", 0],
+])("after a deployment with .env, davit %s gets exit code %i", async (line, code) => {
+  const { davit, client } = await localProject("web: {image: web}", { ".env": "A=1", "staging.env": "A=2" });
+  await davit("deploy -d");
+  const { said, ...result } = await davit(`${line} --detach`);
+  expect([result.code, said.includes("this command reads staging.env")], said).toEqual([code, code === 4]);
+  expect(await client("GET /v1/services")).toMatchObject(code === 4 ? [{ desired: 1 }] : []);
+});
+
+describe("a service that takes the place of another with data", () => {
+  const using = (...volumes: string[]) => ({ image: "db", volumes });
+
+  test.each<[string, Services, number, string?]>([
+    ["is renamed together with its volume", { pg: using("pg:/data") }, 4],
+    ["is renamed, and keeps its volume", { pg: using("db:/data") }, 0],
+    ["has its volume at another path", { pg: using("pg:/cache") }, 0],
+    ["leaves the volume to a third one", { pg: using("pg:/data"), old: using("db:/old") }, 0],
+    ["is added beside it", { db: using("db:/data"), pg: using("pg:/data") }, 0],
+    ["is deployed alone", { pg: using("pg:/data") }, 0, " pg"],
+  ])("%s", async (_, next, code, names = "") => {
+    const { davit, write, backend } = await localProject("");
+    const deploy = (services: Services, more = "") => {
+      const all = { web: { image: "web" }, ...services };
+      write("compose.yaml", JSON.stringify({ name: "shop", services: all, volumes: { db: {}, pg: {} } }));
+      return davit(`deploy -d${more}`);
+    };
+    await deploy({ db: using("db:/data") });
+    backend.clusterRepository.createVolumes();
+    const { said, ...result } = await deploy(next, names);
+    expect([result.code, said.includes("shop_pg instead of shop_db")], said).toEqual([code, code === 4]);
+  });
+});
+
+test.each([
+  [{}, ["data_stays_on_node"]],
+  [{ force: true }, []],
+])("the removal of a lost node with current data and %j has the dangers %j", async (query, kinds) => {
+  const { client, backend } = await serveShop();
+  backend.model.lose(N1);
+  const dangers = await client("GET /v1/nodes/{ref}/dangers", { ref: "n1", remove: true, ...query });
+  expect(dangers.map(({ kind }) => kind)).toEqual(kinds);
 });

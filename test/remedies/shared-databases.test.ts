@@ -71,6 +71,21 @@ test("only the deployment that adds a replica on a database needs --yes", async 
   expect(await run(deployment({ ...TWO, image: "web:v2" }))).toEqual([0, 2]);
 });
 
+test.each([
+  ["a renamed service that is deployed alone", false, {}, " pg", 4],
+  ["a copied service with a newer tag", true, { image: "web:v2" }, "", 4],
+  ["a renamed service", false, {}, "", 0],
+  ["a service with another command", true, { command: "backup" }, "", 0],
+  ["a service with another image", true, { image: "backup" }, "", 0],
+])("on the files of a running database, %s gets the right exit code", async (_, keepsOld, keys, names, code) => {
+  const { serving } = await start();
+  const db = { image: "web:v1", volumes: ["db:/data"] };
+  const file = { services: { ...(keepsOld && { db }), pg: { ...db, ...keys } }, volumes: VOLUMES };
+  const cli = new Harness({ client: serving.client, cwd: folderWith({ "compose.yaml": JSON.stringify(file) }) });
+  expect(await cli.run(...`deploy -d -p shop${names}`.split(" ")), cli.screen).toBe(code);
+  expect(cli.screen.includes("shop_pg beside shop_db")).toBe(code === 4);
+});
+
 test("autoscaling on a database's folder needs consent", async () => {
   const { run, deployment } = await start("/srv/db:/data");
   expect(await run(deployment({ "x-davit": { scale: { min: 1, max: 3, cpu: 0.5 } } }))).toEqual([4, 1]);

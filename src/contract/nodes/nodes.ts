@@ -436,6 +436,7 @@ export const listNodeDangers = endpoint("GET /v1/nodes/{ref}/dangers", {
   query: z.strictObject({
     remove: booleanParam("those of a removal, instead of a drain"),
     volumes: booleanParam("the removal deletes the node's volumes"),
+    force: booleanParam("the removal does not wait for a host that does not answer"),
     moved: z.string().optional().describe("the volumes that move away before the drain, separated by commas"),
   }),
   answer: z.array(dangerSchema),

@@ -55,6 +55,7 @@ test("a lost line of .env and another env file leave the live value alone", asyn
   expect([await key(), await must(DEPLOY)]).toEqual(["=", expect.not.stringContaining("danger")]);
   await expectDanger(`${DEPLOY} --env-file other.env`, "was deployed with .env");
   expect(await key()).toBe("=other");
+  await expectDanger("davit down -v --env-file .env", "was deployed with other.env", key);
 });
 
 test("a service whose profile is forgotten keeps its container", async () => {
@@ -150,6 +151,19 @@ test("a renamed volume does not leave its data behind unasked, and the hint keep
   expect(await must(`${DEPLOY} >/dev/null 2>&1 && davit exec db redis-cli get row`)).toBe("1");
   write({ db: redis(1, { volumes: ["b:/data"] }) }, { volumes: { b: {} } });
   await expectDanger(DEPLOY, "instead of data_a");
+});
+
+test("a renamed database starts neither beside the old one nor empty unasked", async () => {
+  const volumes = { volumes: { db: {}, store: {} } };
+  const { must, write, folder, expectDanger } = open("moved", { db: redis(1, { volumes: ["db:/data"] }) }, volumes);
+  await must(`${DEPLOY} && davit exec db redis-cli set row 1 && davit exec db redis-cli save`);
+  write({ db2: redis(1, { volumes: ["db:/data"] }) });
+  const alone = await folder.run(`${DEPLOY} db2`);
+  expect(alone).toMatchObject({ exitCode: 4, stderr: expect.stringContaining("moved_db2 beside moved_db") });
+  await must("davit deploy --remove-orphans");
+  expect(await must("davit exec db2 redis-cli get row")).toBe("1");
+  write({ store: redis(1, { volumes: ["store:/data"] }) });
+  await expectDanger(`${DEPLOY} --remove-orphans`, "moved_store instead of moved_db");
 });
 
 test("a rollback goes all the way or nowhere, and never to a deployment that did not work", async () => {

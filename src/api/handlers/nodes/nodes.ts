@@ -60,10 +60,10 @@ function nodeRecordHandlers(deps: ApiDependencies) {
       );
       return tasks.map((task) => taskView(world, task)).sort(compareTasks);
     },
-    "GET /v1/nodes/{ref}/dangers": ({ params, query: { remove = false, volumes = false, moved } }) => {
+    "GET /v1/nodes/{ref}/dangers": ({ params, query: { remove = false, moved, ...removal } }) => {
       const [world, nowMs, node] = [backend.world(), backend.nowMs(), findNode(deps, params.ref)];
       const dangers = remove
-        ? removalDangers(world, nowMs, node, volumes)
+        ? removalDangers(world, nowMs, node, removal)
         : drainDangers(world, nowMs, node, moved?.split(","));
       return dangers.map((danger) => dangerView(backend, danger));
     },
@@ -175,7 +175,7 @@ function hostOperationHandlers(deps: ApiDependencies) {
         check(backend.world().state);
       };
       await checkData();
-      requireConsent(backend, actor, removalDangers(backend.world(), backend.nowMs(), node, volumes));
+      requireConsent(backend, actor, removalDangers(backend.world(), backend.nowMs(), node, query));
       return progressStream(deps, actor, async (onProgress, signal) => {
         const viewBeforeRemoval = toNodeView(deps, node);
         await backend.removeNode(node.id, { force, volumes, checkData }, onProgress, signal);

@@ -1,5 +1,5 @@
-// Finds the danger of a second server on the directory of a database, as a replica, in an update or with `davit run`.
-// That takes a question to the nodes, so it cannot be part of the command itself.
+// Finds the danger of a second server on the directory of a database, as a replica, as another service, in an update or
+// with `davit run`. That takes a question to the nodes, so it cannot be part of the command itself.
 
 import type { Danger } from "#core/base/errors.ts";
 import { type Command, withDangers } from "#core/commands/base/command.ts";
@@ -31,12 +31,17 @@ export function withSharedDatabases<Result>(
 ): Promise<Command<Result>> {
   return withFoundDatabases(backend, command, query, {
     findShared: (before, after) => [...dataWithMoreWriters(before, after), ...foldersWithOverlap(before, after)],
-    describeTasks: ({ service, spec }) =>
-      `${mostTasksOf(spec) > 1 ? `${mostTasksOf(spec)} replicas` : "the old and the new task"} of ${service.name}`,
-    hintFor: ({ spec }) =>
-      mostTasksOf(spec) > 1
+    describeTasks: ({ service, spec, twin }) =>
+      twin === undefined
+        ? `${mostTasksOf(spec) > 1 ? `${mostTasksOf(spec)} replicas` : "the old and the new task"} of ${service.name}`
+        : `${twin.name} beside ${service.name}`,
+    hintFor: ({ service, spec, twin }) => {
+      if (twin !== undefined)
+        return `give ${twin.name} data of its own. If it is the new name of ${service.name}, deploy the whole file, which stops that first`;
+      return mostTasksOf(spec) > 1
         ? "keep one replica. To protect a volume against the loss of its host, set x-davit.copies: 2"
-        : "leave out the service's start-first order and its update strategy, so that the old task stops first",
+        : "leave out the service's start-first order and its update strategy, so that the old task stops first";
+    },
   });
 }
 

@@ -70,7 +70,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   await printConsequences(this, node, copies);
   const consent = new Consent(this, { yes });
   await consent.confirm(`Remove ${name} (${node.address}) from the cluster?`, [
-    ...(await findNodeDangers(client, node, { remove: true, volumes: options.volumes })),
+    ...(await findNodeDangers(client, node, { remove: true, volumes: options.volumes, force: options.force })),
     ...deletionDangers(copies ?? [], node),
   ]);
   const abort = new AbortController();

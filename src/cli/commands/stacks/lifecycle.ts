@@ -8,6 +8,7 @@ import { Consent, YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { isDetached } from "../../base/poll.ts";
+import { findWrongStackDangers } from "../../operations/project/env-files.ts";
 import { findServicesWithChangedConfigs, findUndeclaredVolumes } from "../../operations/project/file-differences.ts";
 import { findFolderDangers, requireOwnStack } from "../../operations/project/other-project.ts";
 import {
@@ -44,7 +45,8 @@ export const stop = buildCommand<Flags, string[], CliContext>({
   },
   parameters: PARAMETERS,
   async func(flags, ...names) {
-    await requireOwnStack(this, flags, names);
+    const dangers = [...(await findFolderDangers(this, flags, names)), ...(await findWrongStackDangers(this, flags))];
+    await new Consent(this, flags).require(dangers);
     const groups = await groupInDependencyOrder(this, await findServices(this, flags, names));
     const client = await this.client();
     await changeInGroups(this, groups.toReversed(), flags, async ({ id, name, stopped }) => {
@@ -201,7 +203,10 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
     },
   },
   async func(flags, ...names) {
-    const dangers = await findFolderDangers(this, flags, names, true);
+    const dangers = [
+      ...(await findFolderDangers(this, flags, names, true)),
+      ...(await findWrongStackDangers(this, flags)),
+    ];
     if (names.length > 0) return await removeServices(this, flags, names, dangers);
     const stack = await requireProject(this, flags);
     const client = await this.client();

@@ -6,7 +6,12 @@ import type { Danger } from "#core/base/errors.ts";
 import { supports } from "#core/model/features.ts";
 
 type Named = { readonly id: string; readonly name: string };
-type Leaving = { readonly moved?: string; readonly remove?: boolean; readonly volumes?: boolean };
+type Leaving = {
+  readonly moved?: string;
+  readonly remove?: boolean;
+  readonly volumes?: boolean;
+  readonly force?: boolean;
+};
 
 export async function findNodeDangers(
   client: DavitClient,

@@ -11,8 +11,9 @@ import type { Danger } from "#core/base/errors.ts";
 import { quoteWord } from "#core/base/shell-word.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import type { CliContext } from "../../base/context.ts";
-import type { ComposeResult } from "../load/compose-files.ts";
+import { type ComposeResult, hasComposeFile, loadCompose } from "../load/compose-files.ts";
 import { findRecordedProject } from "./other-project.ts";
+import { type ProjectFlags, requireProject, toComposeFlags } from "./project.ts";
 
 type RecordedEnv = NonNullable<StackInputs["env"]>;
 type DeployFlags = { readonly build: boolean };
@@ -36,7 +37,8 @@ async function findRecordedEnv(context: CliContext, { stack }: ComposeResult): P
   return (await findRecordedProject(await context.client(), stack.name))?.inputs?.env;
 }
 
-function describeEnv({ cwd }: CliContext, { env, directory, merged, stack }: ComposeResult): RecordedEnv {
+function describeEnv({ cwd }: CliContext, compose: ComposeResult): RecordedEnv {
+  const { env, merged, stack } = compose;
   const { values, origins } = env.variables;
   const used = usedVariables(merged, stack.services);
   const ofProject = Object.entries(origins)
@@ -45,11 +47,30 @@ function describeEnv({ cwd }: CliContext, { env, directory, merged, stack }: Com
   const variables = [...ofProject, ...envFileVariables(merged, stack.services, ofProject)].filter(
     (name) => name.length <= RECORDED_ENV_LIMITS.nameChars,
   );
-  // A file such as /etc/shop.env is the same for checkouts in different places.
-  const files = env.files.map((path) =>
-    path.split("/")[1] === directory.split("/")[1] ? relative(directory, path) : path,
-  );
-  return { files: files.slice(0, RECORDED_ENV_LIMITS.files), variables };
+  return { files: envFilesOf(compose), variables };
+}
+
+/** A file such as /etc/shop.env is the same for checkouts in different places. */
+function envFilesOf({ env, directory }: Pick<ComposeResult, "env" | "directory">): readonly string[] {
+  return env.files
+    .slice(0, RECORDED_ENV_LIMITS.files)
+    .map((path) => (path.split("/")[1] === directory.split("/")[1] ? relative(directory, path) : path));
+}
+
+/** For `stop` and `down`. Whoever names staging's env file, and forgets its stack's name, does not mean production. */
+export async function findWrongStackDangers(context: CliContext, flags: ProjectFlags): Promise<readonly Danger[]> {
+  if ((flags.envFile ?? []).length === 0 || flags.projectName !== undefined) return [];
+  if (!(await hasComposeFile(context, flags))) return [];
+  const subject = await requireProject(context, flags);
+  const recorded = (await findRecordedProject(await context.client(), subject))?.inputs?.env?.files;
+  const files = envFilesOf(await loadCompose(context, toComposeFlags(flags)));
+  if (recorded === undefined || deepEqual(recorded, files)) return [];
+  const hint = "name the stack that you mean with --project-name";
+  return [{ kind: "other_env_files", subject, message: describeOtherFiles(subject, recorded, files), hint }];
+}
+
+function describeOtherFiles(stack: string, recorded: readonly string[], files: readonly string[]): string {
+  return `stack ${stack} was deployed with ${listFiles(recorded)}, but this command reads ${listFiles(files)}`;
 }
 
 /** `run` passes no flags, because its container replaces no value. */
@@ -73,7 +94,7 @@ export async function findEnvDangers(
   }
   // A project's first env file usually brings new variables, or takes over the values that its Compose file had.
   if (recorded.files.length === 0 && !(await replacesValues(context, compose))) return [];
-  const message = `stack ${subject} was deployed with ${listFiles(recorded.files)}, but this command reads ${listFiles(files)}${describeLoss({ emptied, changed })}`;
+  const message = describeOtherFiles(subject, recorded.files, files) + describeLoss({ emptied, changed });
   const hint = `${howToUse(context, compose, recorded)}${flags === undefined ? ". --deployed uses the deployed values" : ""}`;
   return [{ kind: "other_env_files", subject, message, hint }];
 }

@@ -53,8 +53,17 @@ function serviceDangers(world: World, nowMs: number, node: Node, movedVolumes?: 
   return [...stopDangers, ...leftFolderDangers(state, moving, node)];
 }
 
-/** `deletesVolumes` names the loss of the node's volumes, which `checkDeletion` judges. */
-export function removalDangers(world: World, nowMs: number, node: Node, deletesVolumes: boolean): readonly Danger[] {
+/** `volumes` names the loss of the node's volumes, which `checkDeletion` judges. */
+export function removalDangers(
+  world: World,
+  nowMs: number,
+  node: Node,
+  {
+    volumes: deletesVolumes = false,
+    force = false,
+  }: { readonly volumes?: boolean | undefined; readonly force?: boolean | undefined },
+): readonly Danger[] {
+  const isReady = world.presence.get(node.id) === "ready";
   const { state } = world;
   const volumes = [...state.volume.values()].sort(byName);
   const danger = (list: readonly Volume[], what: string, hint: (first: string) => string): readonly Danger[] =>
@@ -62,14 +71,14 @@ export function removalDangers(world: World, nowMs: number, node: Node, deletesV
       kind: "data_stays_on_node",
       subject: node.name,
       message: `${what} ${list.map((one) => one.name).join(", ")} would stay on the host of ${node.name}, outside the cluster`,
-      hint: hint(name),
+      hint: `${isReady ? "" : "wait until the host is back, and "}${hint(name)}`,
     }));
   const isInUse = (volume: Volume): boolean => volume.originalName === undefined && !isConfiguration(state, volume);
   const hasBackupsHere = ({ id, backup }: Volume): boolean =>
     state.volumeBackup.get(id)?.lastBackup !== undefined && backup?.repository?.startsWith(`${node.name}:`) === true;
-  // Nothing can be saved from a host that does not answer.
+  // Nothing can be saved from a host that its owner has given up. Otherwise the removal goes on when the host is back.
   const dataDangers =
-    world.presence.get(node.id) !== "ready"
+    !isReady && (force || node.confirmedDeadAtMs !== undefined)
       ? []
       : [
           ...danger(

@@ -118,8 +118,8 @@ function deployScope(
     finishDeployment(deploy, spec, isWhole, isWhole ? keptServices : []);
     const outcome = deploy.changeSet.finish(undefined);
     checkCancelsDataRollback(state, spec.name, outcome.changes);
-    const leftData = findLeftData(state, spec);
     const after = stateAfter(state, outcome.changes);
+    const leftData = findLeftData(state, after, spec);
     const warnings = [
       ...(isWhole
         ? unlistedVolumeWarnings(state, spec, keptServices)

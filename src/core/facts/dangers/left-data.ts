@@ -1,11 +1,13 @@
-// Finds the paths at which a deployment replaces, removes or covers the volume of a service that stays. That is a danger
-// if the service would start there without the data that it has now. Pure.
+// Finds the paths at which a deployment replaces, removes or covers the volume of a service that stays or is renamed.
+// That is a danger if the service would start there without the data that it has now. Pure.
 
 import type { Danger } from "../../base/errors.ts";
+import type { Service } from "../../model/records.ts";
 import type { Mount, VolumeMount } from "../../model/services/mounts.ts";
 import { isNodeLocalVolume, type StackSpec } from "../../model/services/service-spec.ts";
 import { type State, volumeByName } from "../../model/world.ts";
 import { specOf } from "../services/current-version.ts";
+import { isPresent } from "../stacks/leaving-services.ts";
 import { hiddenPathWarnings, unmountedPathWarning } from "../volumes/changed-volumes.ts";
 import { createdNodesOf } from "../volumes/copies.ts";
 import { perReplicaVolumesOf } from "../volumes/per-replica-volumes.ts";
@@ -13,10 +15,14 @@ import { isConfiguration } from "../volumes/sent-files.ts";
 
 type Findings = { readonly dangers: readonly Danger[]; readonly warnings: readonly string[] };
 
-export function findLeftData(state: State, { services }: StackSpec): Findings {
+export function findLeftData(state: State, deployed: State, { services }: StackSpec): Findings {
+  const orphaned = orphanedMounts(state, deployed);
   const found = services.flatMap(({ name, template: { container } }) => {
     const service = state.service.values().find((candidate) => candidate.name === name);
-    const earlierMounts = service === undefined ? [] : specOf(state, service).template.container.mounts;
+    const earlierMounts =
+      service === undefined
+        ? orphaned.filter(({ target }) => container.mounts.some((mount) => mount.target === target))
+        : specOf(state, service).template.container.mounts;
     return earlierMounts
       .filter((mount) => mount.kind === "volume")
       .filter(({ volume }) => hasData(state, volume))
@@ -34,6 +40,18 @@ export function findLeftData(state: State, { services }: StackSpec): Findings {
     dangers: found.flatMap(({ isDanger, danger }) => (isDanger ? danger : [])),
     warnings: found.flatMap(({ isDanger, danger }) => (isDanger ? [] : danger.message)),
   };
+}
+
+/** Returns the mounts of removed services whose volumes no other service has afterwards. */
+function orphanedMounts(before: State, after: State): readonly Mount[] {
+  const volumeMountsOf = (state: State, services: readonly Service[]): readonly VolumeMount[] =>
+    services.flatMap((one) => specOf(state, one).template.container.mounts).filter((mount) => mount.kind === "volume");
+  const removed = [...before.service.values()].filter((one) => isPresent(one) && !isPresent(after.service.get(one.id)));
+  if (removed.length === 0) return [];
+  const used = new Set(
+    volumeMountsOf(after, [...after.service.values()].filter(isPresent)).map(({ volume }) => volume),
+  );
+  return volumeMountsOf(before, removed).filter(({ volume, readOnly }) => !readOnly && !used.has(volume));
 }
 
 function describeChange(

@@ -5,13 +5,13 @@ import type { Danger } from "../../base/errors.ts";
 import type { Service } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { currentVersion, specOf } from "../services/current-version.ts";
-import { mayBeCalled } from "../stacks/leaving-services.ts";
+import { isPresent, mayBeCalled } from "../stacks/leaving-services.ts";
 import { hostsNamedBy } from "../stacks/service-uses.ts";
 import { namesOf, resolveName } from "./shared-names.ts";
 
 export function lostNameDangers(before: State, after: State): readonly Danger[] {
-  const stays = ({ id }: Service): boolean => after.service.has(id) && after.service.get(id)?.leaving === undefined;
-  const present = [...before.service.values()].filter(({ leaving, oneOffSourceId }) => !(leaving ?? oneOffSourceId));
+  const stays = ({ id }: Service): boolean => isPresent(after.service.get(id));
+  const present = [...before.service.values()].filter(isPresent);
   const removed = present.filter((one) => !stays(one) && mayBeCalled(before, one, undefined));
   if (removed.length === 0) return [];
   const [oldNames, newNames] = [namesOf(before), namesOf(after)];

@@ -7,6 +7,7 @@ import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { confinedPatternsOf } from "../access/confined-stacks.ts";
 import { specOf } from "../services/current-version.ts";
+import { isPresent } from "../stacks/leaving-services.ts";
 
 /** A service that has a name on a network. */
 type Holder = { readonly spec: ServiceSpec; readonly network: string; readonly isConfined: boolean };
@@ -77,10 +78,9 @@ function nameChanges(beforeState: State, afterState: State): readonly NameChange
   }
 }
 
-/** A service that is leaving its stack counts as gone, because its removal needs no further command. */
 export function namesOf(state: State): Names {
   const specs = [...state.service.values()]
-    .filter(({ leaving, oneOffSourceId }) => (leaving ?? oneOffSourceId) === undefined)
+    .filter(isPresent)
     .map((service) => specOf(state, service))
     .sort(byName);
   const entries = specs.flatMap((spec) => {

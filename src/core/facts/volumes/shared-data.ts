@@ -1,12 +1,14 @@
 // Finds the volumes and host folders to which several replicas of a service would write, and tells which of them are the
 // directory of a database server. Only the nodes can see that. Pure.
 
+import { deepEqual } from "../../base/canonical.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Service, Task } from "../../model/records.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import type { DataPlace, FoundDatabase } from "../../model/volumes/database-files.ts";
 import { type State, volumeByName } from "../../model/world.ts";
 import { specOf } from "../services/current-version.ts";
+import { isPresent } from "../stacks/leaving-services.ts";
 import { dataNodesOf, isGlobalService } from "./copies.ts";
 import { folderPinsOf, isOnNetworkAnywhere, isPinOf } from "./host-folders.ts";
 import { localDataOf } from "./local-data.ts";
@@ -21,6 +23,8 @@ export type CommonData = {
   readonly place: DataPlace;
   readonly nodeIds: readonly NodeId[];
   readonly tasks: readonly Task[];
+  /** Another service that would run the same program there. */
+  readonly twin?: Service;
 };
 
 export function placeKeyOf({ source, subpath = "" }: DataPlace): string {
@@ -76,13 +80,34 @@ function commonPlacesOf(state: State, { name, template }: ServiceSpec): readonly
 
 /** Returns the places that more tasks may share after a change than before it. */
 export function dataWithMoreWriters(before: State, after: State): readonly CommonData[] {
-  return commonDataOf(after).filter(({ service, spec, place }) => {
+  const all = commonDataOf(after);
+  return all.flatMap((data) => {
+    const { service, spec, place } = data;
     const earlierService = before.service.get(service.id);
     const earlier = earlierService && specOf(before, earlierService);
     const hadPlace =
       earlier !== undefined && commonPlacesOf(before, earlier).map(placeKeyOf).includes(placeKeyOf(place));
-    return mostTasksOf(spec) > Math.max(1, hadPlace ? mostTasksOf(earlier) : 0);
+    if (mostTasksOf(spec) > Math.max(1, hadPlace ? mostTasksOf(earlier) : 0)) return data;
+    const running = hadPlace ? undefined : all.find((other) => other.tasks.length > 0 && isTwin(data, other));
+    return running === undefined ? [] : { ...running, twin: service };
   });
+}
+
+/** A renamed or copied service has the same image and command. One that backs up or repairs the files has not. */
+function isTwin(one: CommonData, other: CommonData): boolean {
+  const programOf = ({
+    spec: {
+      template: {
+        container: { image, entrypoint, command },
+      },
+    },
+  }: CommonData): unknown => [image.replace(/[:@][^/]*$/, ""), entrypoint, command];
+  return (
+    one.service !== other.service &&
+    [one, other].every(({ service }) => isPresent(service)) &&
+    placeKeyOf(one.place) === placeKeyOf(other.place) &&
+    deepEqual(programOf(one), programOf(other))
+  );
 }
 
 /** Returns the places of a running service that its one-off container mounts too. */
