@@ -141,6 +141,8 @@ function describeKeptData({ items }: DataRollbackView, services: readonly Servic
   return [
     `the newer data is kept as ${kept.map(({ keptAs }) => keptAs).join(", ")}`,
     `to return to the newer data, run: ${steps.filter((step) => step !== "").join("; then ")}`,
-    ...(isFunction ? [] : ["that needs the Compose file of the newer version, or of its fix"]),
+    ...(isFunction
+      ? []
+      : ["that needs the Compose file of the newer version, or of its fix, and its --profile flags if it has any"]),
   ];
 }

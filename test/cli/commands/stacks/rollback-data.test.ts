@@ -132,7 +132,9 @@ describe("davit rollback --data", () => {
     expect([code, asked, await image()]).toEqual([0, [expect.stringContaining("Continue?")], "web:v1"]);
     expect(said).toMatch(/shop returns to deployment 1, and its data to 1970-01-01 .* UTC \(.* ago\)\.\nWrites since/);
     expect(said).toMatch(/the newer data is kept as shop_db\.replaced-\w{8}\n/);
-    expect(said).toMatch(/&& davit deploy\nthat needs the Compose file of the newer version, or of its fix\n/);
+    expect(said).toMatch(
+      /&& davit deploy\nthat needs the Compose file of the newer version, or of its fix, and its --profile flags if it has any\n/,
+    );
     expect(await davit(UNDO)).toMatchObject({ code: 0, said: expect.stringContaining("has already returned") });
   });
 
