@@ -3,7 +3,6 @@
 import { execSync } from "node:child_process";
 import { describe, expect, test } from "vitest";
 import { localFolder, localProject } from "#test/cli/local-project.ts";
-import { N1, serveShop } from "#test/cli/served-shop.ts";
 
 type Services = Readonly<Record<string, object>>;
 
@@ -223,7 +222,7 @@ describe("a service that takes the place of another with data", () => {
     ["leaves the volume to a third one", { pg: using("pg:/data"), old: using("db:/old") }, 0],
     ["is added beside it", { db: using("db:/data"), pg: using("pg:/data") }, 0],
     ["is deployed alone", { pg: using("pg:/data") }, 0, " pg"],
-  ])("%s", async (_, next, code, names = "") => {
+  ])("gets the right exit code if it %s", async (_, next, code, names = "") => {
     const { davit, write, backend } = await localProject("");
     const deploy = (services: Services, more = "") => {
       const all = { web: { image: "web" }, ...services };
@@ -235,14 +234,4 @@ describe("a service that takes the place of another with data", () => {
     const { said, ...result } = await deploy(next, names);
     expect([result.code, said.includes("shop_pg instead of shop_db")], said).toEqual([code, code === 4]);
   });
-});
-
-test.each([
-  [{}, ["data_stays_on_node"]],
-  [{ force: true }, []],
-])("the removal of a lost node with current data and %j has the dangers %j", async (query, kinds) => {
-  const { client, backend } = await serveShop();
-  backend.model.lose(N1);
-  const dangers = await client("GET /v1/nodes/{ref}/dangers", { ref: "n1", remove: true, ...query });
-  expect(dangers.map(({ kind }) => kind)).toEqual(kinds);
 });

@@ -7,7 +7,7 @@ import type { Mount, VolumeMount } from "../../model/services/mounts.ts";
 import { isNodeLocalVolume, type StackSpec } from "../../model/services/service-spec.ts";
 import { type State, volumeByName } from "../../model/world.ts";
 import { specOf } from "../services/current-version.ts";
-import { isPresent } from "../stacks/leaving-services.ts";
+import { isPresent } from "../services/present.ts";
 import { hiddenPathWarnings, unmountedPathWarning } from "../volumes/changed-volumes.ts";
 import { createdNodesOf } from "../volumes/copies.ts";
 import { perReplicaVolumesOf } from "../volumes/per-replica-volumes.ts";

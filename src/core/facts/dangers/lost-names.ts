@@ -5,7 +5,8 @@ import type { Danger } from "../../base/errors.ts";
 import type { Service } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { currentVersion, specOf } from "../services/current-version.ts";
-import { isPresent, mayBeCalled } from "../stacks/leaving-services.ts";
+import { isPresent } from "../services/present.ts";
+import { mayBeCalled } from "../stacks/leaving-services.ts";
 import { hostsNamedBy } from "../stacks/service-uses.ts";
 import { namesOf, resolveName } from "./shared-names.ts";
 

@@ -7,7 +7,7 @@ import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { confinedPatternsOf } from "../access/confined-stacks.ts";
 import { specOf } from "../services/current-version.ts";
-import { isPresent } from "../stacks/leaving-services.ts";
+import { isPresent } from "../services/present.ts";
 
 /** A service that has a name on a network. */
 type Holder = { readonly spec: ServiceSpec; readonly network: string; readonly isConfined: boolean };

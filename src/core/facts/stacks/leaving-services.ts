@@ -13,11 +13,6 @@ import { localDataOf } from "../volumes/local-data.ts";
 import { awaitedResultOf } from "./change-result.ts";
 import type { ServiceUse } from "./service-uses.ts";
 
-/** False for a one-off container, and for a leaving service, whose removal needs no further command. */
-export function isPresent(service: Service | undefined): boolean {
-  return service !== undefined && (service.leaving ?? service.oneOffSourceId) === undefined;
-}
-
 /** Whether the service works, and is routed, published, named by another service, or seen to listen. */
 export function mayBeCalled(state: State, service: Service, uses: ReadonlySet<ServiceUse> | undefined): boolean {
   if (isJobMode(service.mode) || service.stopped === true) return false;

@@ -8,7 +8,7 @@ import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import type { DataPlace, FoundDatabase } from "../../model/volumes/database-files.ts";
 import { type State, volumeByName } from "../../model/world.ts";
 import { specOf } from "../services/current-version.ts";
-import { isPresent } from "../stacks/leaving-services.ts";
+import { isPresent } from "../services/present.ts";
 import { dataNodesOf, isGlobalService } from "./copies.ts";
 import { folderPinsOf, isOnNetworkAnywhere, isPinOf } from "./host-folders.ts";
 import { localDataOf } from "./local-data.ts";

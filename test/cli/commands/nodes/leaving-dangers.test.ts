@@ -88,10 +88,14 @@ test("the API refuses a drain and a removal until they name the danger, and a se
   await expect(client.removeNode("n1", {}, () => undefined)).rejects.toMatchObject({ kind: "data_stays_on_node" });
 });
 
-test("the removal of a lost node is no danger, because its services are down already", async () => {
+test.each([
+  [{}, ["data_stays_on_node"]],
+  [{ force: true }, []],
+])("the removal of a lost node with current data and %j has the dangers %j", async (query, kinds) => {
   const { client, backend } = await serveShop();
   backend.model.lose(N1);
-  expect(await client("GET /v1/nodes/{ref}/dangers", { ref: "n1", remove: true })).toEqual([]);
+  const dangers = await client("GET /v1/nodes/{ref}/dangers", { ref: "n1", remove: true, ...query });
+  expect(dangers.map(({ kind }) => kind)).toEqual(kinds);
 });
 
 test.each([
