@@ -13,8 +13,8 @@ const PORT = 8_093;
 const SOURCE = `import { Database } from "bun:sqlite";
 const db = new Database("data/notes.db");
 db.run("create table if not exists hits (at)");
-  export default { async fetch() {
-  db.run("insert into hits values (1)");
+  export default { async fetch(request) {
+  if (request.headers.get("user-agent") !== "davit-update-check") db.run("insert into hits values (1)");
   const page = await Bun.file(new URL("./page.txt", import.meta.url)).text();
   return new Response(page + " " + db.query("select count(*) n from hits").get().n);
 } };`;

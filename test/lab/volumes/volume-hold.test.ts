@@ -112,7 +112,10 @@ test("a service does not go back to its former volume if its node misses a resto
   const { coordinator } = cluster;
   const stack = new LabStack(cluster, "left");
   const db = { ...database(stack, LOG_START), deploy: { placement: { constraints: ["node.hostname == n2"] } } };
-  const deployWith = (name: string) => stack.mustDeploy({ db: { ...db, volumes: [`${name}:/data`] } }, { [name]: {} });
+  const deployWith = async (name: string) =>
+    expect(await stack.deploy({ db: { ...db, volumes: [`${name}:/data`] } }, ["--yes"], [name])).toMatchObject({
+      exitCode: 0,
+    });
   await deployWith("old");
   const backup = `${coordinator.dataDir}.tar.gz`;
   await coordinator.must(["backup", backup]);
