@@ -5,6 +5,7 @@ import type { Actor } from "#api/server/context.ts";
 import type { ApiDependencies } from "#api/server/dependencies.ts";
 import { commitAfterBackups } from "#api/server/update-backups.ts";
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
+import { dangersOf } from "#core/base/dangers.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { requestDataRollback } from "#core/commands/stacks/data-rollback/request.ts";
@@ -193,13 +194,13 @@ class UndoRun {
     }
   }
 
-  /** Repeats the request until it has an answer. A script leaves it to the coordinator when to give up the backup. */
+  /** Repeats the request until it has an answer. A script agrees to go on when the backup has failed. */
   #deploy(release: Release): void {
     const { simulation } = this.#cluster;
     const [isScript, skipsAtMs] = [this.#chance.happens(0.3), simulation.nowMs + BACKUP_WAIT_MS];
     const command = asInApi(deployStack(this.#releases.specOf(release)));
     let [asked, unmet]: [unknown, string | undefined] = [undefined, "no coordinator answers"];
-    let requests = 0;
+    let [requests, consent]: [number, readonly string[]] = [0, []];
     simulation.journal.write("user", `deploy ${[...release].map((entry) => entry.join(":")).join(" ")}`);
     this.#require("U6 update", () => {
       const { running } = this.#cluster;
@@ -207,10 +208,11 @@ class UndoRun {
       asked = running;
       const wish = simulation.nowMs < skipsAtMs ? "report" : "skip";
       const hasFollowedBackup = requests++ > 0 && !isScript;
-      this.#commit(command, { backup: isScript ? undefined : wish, hasFollowedBackup }).then(
+      this.#commit(command, { backup: isScript ? undefined : wish, hasFollowedBackup, consent }).then(
         () => (unmet = undefined),
         (error: unknown) => {
           if (!(error instanceof DavitError)) this.#findings.report("broken", String(error));
+          if (isScript) consent = [...consent, ...dangersOf(error).flatMap(({ id }) => id ?? [])];
           [asked, unmet] = [undefined, `the deployment is refused: ${String(error)}`];
         },
       );
@@ -219,14 +221,16 @@ class UndoRun {
   }
 
   /** Commits as the API does. Like that, the request stays with the coordinator process that has received it. */
-  #commit(command: Command<unknown>, wish: Pick<Actor, "backup" | "hasFollowedBackup">): Promise<unknown> {
+  #commit(command: Command<unknown>, wish: Pick<Actor, "backup" | "hasFollowedBackup" | "consent">): Promise<unknown> {
     const { machine, running } = this.#cluster;
     const mutate = (guarded: Command<unknown>): Promise<unknown> => {
       if (machine.running !== running) return new Promise(() => {});
       // New code is known by the first digits of a hash, which the simulation's own hash leaves at 0.
       return machine.command((state, context) => guarded(state, { ...context, hash: sha256 }));
     };
-    const dependencies = { backend: { clusterBackups: this.#world.backend, mutate } } as unknown as ApiDependencies;
+    const encryptSecret = (name: string, data: Buffer) => ({ id: sha256(`${name} ${data.toString()}`) });
+    const backend = { clusterBackups: this.#world.backend, mutate, encryptSecret };
+    const dependencies = { backend } as unknown as ApiDependencies;
     return commitAfterBackups(dependencies, { id: "socket", name: "socket", scopes: [], ...wish }, command);
   }
 
