@@ -157,7 +157,9 @@ export class SimPair {
 
   /** While nodes refuse one of two coordinators, the owner does not overwrite the other one's data. */
   addStandbyUnlessDisputed(): void {
-    const isRefused = this.#nodes.some(({ id }) => this.current.running?.coordinator.refusalReasonOf(id) !== undefined);
+    const isRefused =
+      this.isCurrentRefused ||
+      this.#nodes.some(({ id }) => this.current.running?.coordinator.refusalReasonOf(id) !== undefined);
     if (!(this.wasForced && isRefused && this.other.running !== undefined)) void this.addStandby();
   }
 
