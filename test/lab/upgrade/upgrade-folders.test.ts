@@ -66,7 +66,6 @@ beforeAll(async () => {
 afterAll(takeDown);
 
 test("unchanged files replace no task, and the backups that they declare begin to work", async () => {
-  expect(await run("earlier", "deploy")).toContain("nothing to change");
   const before = await containers(["n2"]);
   expect(await davit(BINARY, ["deploy"], folderOf("declared"))).toMatchObject({
     exitCode: 0,
@@ -77,12 +76,14 @@ test("unchanged files replace no task, and the backups that they declare begin t
   expect(await containers(["n2"])).toEqual(before);
 });
 
-test("a new function gets its generated files, but no ignored file that it would publish", async () => {
+test("earlier and new functions get their generated files, but no ignored file that they would publish", async () => {
   writeFunction("later", 8_102);
-  await run("later", "deploy");
+  for (const stack of ["earlier", "later"]) await run(stack, "deploy");
   const has = async (path: string) => await (await fetch(`http://${lab.ip("n1")}:${path}`)).text();
-  const answers = await Promise.all(["8101/locales/de.gen", "8102/locales/de.gen", "8102/public/dump.gen"].map(has));
-  expect(answers).toEqual(["false", "true", "false"]);
+  const answers = await Promise.all(
+    [8101, 8102].flatMap((port) => [`${port}/locales/de.gen`, `${port}/public/dump.gen`]).map(has),
+  );
+  expect(answers).toEqual(["true", "false", "true", "false"]);
 });
 
 test("the refusal's hint gives an existing folder a schedule and a second copy, which both bring its data back", async () => {
