@@ -74,7 +74,13 @@ export async function sendStack(
   let checked: Promise<void> | undefined;
   const check = (body: StackSpec): Promise<void> =>
     (checked ??= planOf(body).then((plan) => consent.require(dangersOf(plan))));
-  if (build !== undefined) await check(await bodyOf(stack));
+  if (build !== undefined)
+    await check(await bodyOf(stack)).catch((error: unknown) => {
+      // A confined token may get the right to an image's name only by its push. The later request decides that.
+      if (!(error instanceof DavitError) || error.code !== "forbidden") throw error;
+      checked = undefined;
+      return consent.require(local);
+    });
   const { planFolderEdits, warnOfRefusedEdits } = await import("./edited-folders.ts");
   const folderPlan = await planFolderEdits(
     context,

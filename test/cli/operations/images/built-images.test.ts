@@ -242,6 +242,14 @@ test.each(PLACES)("a confined token can build for %s", async (_, services) => {
   expect((await davit("deploy -d", { client })).lastLine).toContain("web, worker differ");
 });
 
+test("a confined token can build an image whose name an admin has pushed for no stack", async () => {
+  const { davit, client: admin, url } = await localProject(WEB);
+  await davit("image push .docker/two.tar --name shop_web");
+  const body = { name: "ci", role: "deployer", stack: "shop", confined: true } as const;
+  const client = createClient({ kind: "url", url, token: (await admin("POST /v1/tokens", { body })).token });
+  expect(await davit("deploy -d --build", { client })).toMatchObject({ code: 0 });
+});
+
 test.each([
   ["COPY . .", "src/a.js", true],
   ["COPY . .", "compose.yaml", false],
