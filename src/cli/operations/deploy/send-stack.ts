@@ -82,11 +82,8 @@ export async function sendStack(
       return consent.require(local);
     });
   const { planFolderEdits, warnOfRefusedEdits } = await import("./edited-folders.ts");
-  const folderPlan = await planFolderEdits(
-    context,
-    await bodyOf((await build?.()) ?? stack),
-    loaded.writableFolders ?? [],
-  );
+  const built = await bodyOf((await build?.()) ?? stack);
+  const folderPlan = await planFolderEdits(context, built, loaded.writableFolders ?? []);
   const body = folderPlan.stack;
   if (local.length > 0 && !flags.dryRun) await check(body);
   await uploadFolders(context, body, loaded.folders, flags.dryRun, () => check(body));
@@ -98,11 +95,15 @@ export async function sendStack(
         )
         .catch(locate);
   const shown = flags.dryRun ? dangersOf(plan) : [];
-  if (flags.json) printJson(context, { ...plan, ...(shown.length > 0 && { dangers: shown }) });
-  else printResult(context, renderPlan(plan));
-  for (const warning of plan.warnings) printInfo(context, `warning: ${warning}`);
+  printPlan(context, plan, shown, flags);
   await consent.require(shown);
   return { plan, checkEdits: () => warnOfRefusedEdits(context, folderPlan) };
+}
+
+function printPlan(context: CliContext, plan: DeployView, dangers: readonly Danger[], { json }: SendFlags): void {
+  if (json) printJson(context, { ...plan, ...(dangers.length > 0 && { dangers }) });
+  else printResult(context, renderPlan(plan));
+  for (const warning of plan.warnings) printInfo(context, `warning: ${warning}`);
 }
 
 async function findDataDangers(
