@@ -93,7 +93,7 @@ function findMacSigner(): readonly string[] | undefined {
 }
 
 const TARGETS: readonly Target[] = [
-  { name: "linux-x64", bunTarget: "bun-linux-x64-baseline", runtime: "bun-linux-x64-baseline" },
+  { name: "linux-x64", bunTarget: "bun-linux-x64", runtime: "bun-linux-x64" },
   { name: "linux-arm64", bunTarget: "bun-linux-arm64", runtime: "bun-linux-aarch64" },
   { name: "darwin-arm64", bunTarget: "bun-darwin-arm64", runtime: "bun-darwin-aarch64" },
   { name: "darwin-x64", bunTarget: "bun-darwin-x64", runtime: "bun-darwin-x64", signer: findMacSigner() },

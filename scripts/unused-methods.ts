@@ -4,9 +4,9 @@
 
 import { existsSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
-import { type Node, SyntaxKind } from "typescript/unstable/ast";
-import * as is from "typescript/unstable/ast/is";
-import { API, type Project } from "typescript/unstable/async";
+import { type Node, SyntaxKind } from "typescript/ast";
+import * as is from "typescript/ast/is";
+import { API, type Project } from "typescript/async";
 
 type Member = { readonly path: string; readonly name: string; readonly isGetter: boolean };
 
@@ -24,8 +24,9 @@ const usedNames = { called: new Set<string>(), read: new Set<string>() };
 const root = resolve(process.argv[2] ?? join(import.meta.dirname, ".."));
 const api = new API({ cwd: root });
 const openProjects = CONFIGS.map((path) => join(root, path)).filter((path) => existsSync(path));
-for (const project of (await api.updateSnapshot({ openProjects })).getProjects())
-  for (const path of project.rootFiles) if (/^(src|workers)\//.test(relative(root, path))) await scan(project, path);
+for (const project of (await api.createSnapshot({ openProjects })).getProjects())
+  for (const path of project.parsedCommandLine.fileNames)
+    if (/^(src|workers)\//.test(relative(root, path))) await scan(project, path);
 await api.close();
 
 if (members.length === 0) throw new Error(`found no methods in ${root}: the compiler did not load the project`);

@@ -1,6 +1,6 @@
 // Tests how a typed recovery key is parsed, and how it encrypts and decrypts state backups.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   newRecoveryKey,
@@ -32,9 +32,9 @@ describe("the recovery key", () => {
       expect(() => parseRecoveryKey(wrong)).toThrow("not a recovery key");
   });
 
-  test("a state backup encrypted with a recovery key decrypts with that key, unless the backup was modified or truncated", () => {
+  test("a state backup encrypted with a recovery key decrypts with that key, unless the backup was modified or truncated", async () => {
     const bytes = fc.uint8Array({ maxLength: 300 });
-    fc.assert(
+    await fc.assert(
       fc.property(bytes, fc.nat(), (backup, place) => {
         const copy = encryptStateBackup(KEY, HEADER, backup);
         expect(new Uint8Array(decryptStateBackup(KEY, copy))).toEqual(backup);

@@ -1,11 +1,11 @@
 // Tests the outbox, which streams items to a dashboard page at the pace at which the page requests them.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { Outbox } from "#dashboard/outbox.ts";
 import { settle } from "#test/fakes/fake-clock.ts";
 
-test("the dashboard's send queue delivers each item in order or counts it as skipped, and sends at most one size-limited batch per request", () => {
+test("the dashboard's send queue delivers each item in order or counts it as skipped, and sends at most one size-limited batch per request", async () => {
   const large = "x".repeat(1_500_000);
   const property = fc.property(fc.array(fc.constantFrom("more", "small", large), { minLength: 15 }), (steps) => {
     let [pushed, next, allowed] = [0, 0, 1];
@@ -23,7 +23,7 @@ test("the dashboard's send queue delivers each item in order or counts it as ski
     }
     expect(next).toBe(pushed);
   });
-  fc.assert(property, { numRuns: 20 });
+  await fc.assert(property, { numRuns: 20 });
 });
 
 test("a sender that waits for space in the dashboard's outbox loses no item, and stops waiting when the page cancels", async () => {

@@ -1,6 +1,6 @@
 // Tests that the Docker API refuses by name what davit cannot do, and answers bad requests with 400.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { isRecord } from "#docker-api/shapes.ts";
 import { deployStack, plainService, serveDocker } from "./serving.ts";
@@ -101,7 +101,7 @@ test("a missing, extra, huge or wrongly typed field never causes a server error"
     "/nodes/n1/update": { Labels: { a: "b" }, Role: "worker", Availability: "active" },
   }).flatMap(([path, body]) => pathsIn(body).map((field) => ({ path, body, field })));
   await fc.assert(
-    fc.asyncProperty(fc.constantFrom(...requests), ODD_VALUES, async ({ path, body, field }, value) => {
+    fc.property(fc.constantFrom(...requests), ODD_VALUES, async ({ path, body, field }, value) => {
       const isUpdate = path.endsWith("/update");
       const read = isUpdate ? await docker.call<{ Version: { Index: number } }>(`GET ${path.slice(0, -7)}`) : undefined;
       const changed = JSON.stringify(withValueAt(body, field, value)) ?? "";

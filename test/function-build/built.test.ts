@@ -2,7 +2,7 @@
 
 import { chmodSync, mkdirSync, symlinkSync, truncateSync, utimesSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { runBuildScript } from "#cli/commands/functions/build-script.ts";
 import { loadFunction } from "#cli/commands/functions/load.ts";
@@ -49,8 +49,8 @@ test.each([
   expect(parseCommand(text, { serve: "bun run b.js", loop: "npm run loop" })).toMatchObject(command);
 });
 
-test("quoted arguments of a command arrive unchanged", () => {
-  fc.assert(
+test("quoted arguments of a command arrive unchanged", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.string().filter((word) => !word.includes("'"))), (args) => {
       const text = `node a.js ${args.map((word) => `'${word}'`).join(" ")}`;
       expect(parseCommand(text, {}).words).toEqual(["a.js", ...args]);

@@ -3,7 +3,7 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { findHeaders, findRedirect, parseHeaders, parseRedirects } from "#core/model/functions/site-rules.ts";
 import { findImmutable, findLasting } from "#workers/function/hashed-names.ts";
@@ -73,9 +73,9 @@ test("rules that davit cannot apply are skipped with their line", () => {
   expect([rules, skipped.map(({ line }) => line)]).toEqual([[], [1, 3, 4, 5]]);
 });
 
-test("whatever the rules and the path contain, the resulting headers are valid", () => {
+test("whatever the rules and the path contain, the resulting headers are valid", async () => {
   const text = fc.string({ unit: fc.constantFrom("/", "*", ":a", ":splat", "(", "\\", "ü", "%", "\n", " ", "a") });
-  fc.assert(
+  await fc.assert(
     fc.property(text, text, text, (from, to, path) => {
       const address = { host: "a.test", path: `/${path}` };
       const redirect = findRedirect(parseRedirects(`/${from} /${to}\n/* /:splat${to}`).rules, address, false);

@@ -3,7 +3,7 @@
 
 import { tmpdir } from "node:os";
 import { gzipSync, zstdCompressSync } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { DavitError } from "#core/base/errors.ts";
 import { isImageName } from "#core/model/services/image-name.ts";
@@ -22,7 +22,7 @@ async function digestsIn(bytes: Uint8Array, pieceBytes?: number) {
 
 test("an image has the same digest in every archive format and for any chunk size", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(fc.integer({ min: 4, max: 2_000 }), { maxLength: 4 }),
       fc.integer({ min: 3, max: 3_000 }),
       async (sizes, size) => {
@@ -53,7 +53,7 @@ test("the digest computed for a fixed sample image never changes, because stored
 test("a truncated or corrupted image archive is either rejected or still yields the correct layers", async () => {
   const forms = [await tarOf(classicFiles("app:1", LAYERS)), await tarOf(ociFiles("app:1", LAYERS))];
   await fc.assert(
-    fc.asyncProperty(fc.constantFrom(...forms), fc.nat(), fc.boolean(), async (form, place, isCut) => {
+    fc.property(fc.constantFrom(...forms), fc.nat(), fc.boolean(), async (form, place, isCut) => {
       const at = place % form.length;
       const damaged = isCut ? form.subarray(0, at) : form.map((byte, index) => (index === at ? byte ^ 1 : byte));
       const read = async () => {
@@ -85,10 +85,10 @@ test("a written image archive reads back as the same image, and can omit the lay
   expect((await readAll(writeArchive("app:1", image, source, 1))).length).toBeLessThan(110_000);
 });
 
-test("every service name and image name gives a valid image reference", () => {
+test("every service name and image name gives a valid image reference", async () => {
   const services = fc.stringMatching(/^[a-z0-9][a-z0-9_.-]{0,62}$/).map(builtImageName);
   const images = fc.constantFrom("App.example.org:5000/a/b", "[::1]:5000/a:B", `a:${"t".repeat(128)}`);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(services, images), (name) => {
       const reference = referenceOf(normalizeImageName(name), digestOf(name));
       expect([

@@ -1,6 +1,6 @@
 // Tests splitting a stream into parts of known sizes.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { inParts } from "#images/streams.ts";
 
@@ -15,7 +15,7 @@ async function* streamOf(chunks: readonly Uint8Array[], end = (): void => undefi
 test("each part has its own bytes, however the stream is cut and however little is read of the other parts", async () => {
   const part = fc.record({ sizeBytes: fc.nat(12), reads: fc.constantFrom("all", "one chunk", "nothing") });
   await fc.assert(
-    fc.asyncProperty(fc.array(fc.uint8Array()), fc.array(part), async (chunks, parts) => {
+    fc.property(fc.array(fc.uint8Array()), fc.array(part), async (chunks, parts) => {
       const whole = Buffer.concat(chunks);
       const seen: unknown[] = [];
       let offset = 0;

@@ -1,7 +1,7 @@
 // Generates unusual stacks for property tests: optional fields present or absent, names that Kubernetes rejects, and
 // any combination of mounts, ports and networks that the model allows.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { JobSpec } from "#core/model/services/job.ts";
 import type { Mount } from "#core/model/services/mounts.ts";
 import {

@@ -1,6 +1,6 @@
 // Generates unusual strings, numbers and container runtime options for property tests.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { RuntimeOptions } from "#core/model/services/service-spec.ts";
 
 export const text = fc.oneof(

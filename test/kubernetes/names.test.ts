@@ -1,6 +1,6 @@
 // Tests the conversion of names, resource quantities and dollar signs to the forms that Kubernetes requires.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { escapeDollars } from "#kubernetes/base/manifest.ts";
 import { dnsLabel, isDnsLabel, NameAllocator, shortName } from "#kubernetes/base/names.ts";
@@ -18,8 +18,8 @@ describe("names", () => {
     ]);
   });
 
-  test("arbitrary distinct strings are converted to distinct valid Kubernetes names", () => {
-    fc.assert(
+  test("arbitrary distinct strings are converted to distinct valid Kubernetes names", async () => {
+    await fc.assert(
       fc.property(fc.uniqueArray(fc.string({ maxLength: 80 })), fc.integer({ min: 8, max: 63 }), (texts, max) => {
         const given = [...new NameAllocator(max).allocateAll(texts).values()];
         expect(given.every((name) => isDnsLabel(name) && name.length <= max)).toBe(true);
@@ -65,8 +65,8 @@ function expanded(text: string): string {
   return text.replaceAll(/\$(\$|\([^)]*\))/g, (_, next: string) => (next === "$" ? "$" : "a value"));
 }
 
-test("text whose dollar signs were escaped for Kubernetes equals the original again after the kubelet expands variables", () => {
+test("text whose dollar signs were escaped for Kubernetes equals the original again after the kubelet expands variables", async () => {
   expect(escapeDollars("$(date) $HOME $$ ${X} $")).toBe("$$(date) $HOME $$$ ${X} $");
   const text = fc.string({ unit: fc.constantFrom("$", "(", ")", "A", " ") });
-  fc.assert(fc.property(text, (value) => expanded(escapeDollars(value)) === value));
+  await fc.assert(fc.property(text, (value) => expanded(escapeDollars(value)) === value));
 });

@@ -1,7 +1,7 @@
 // Tests properties of the Kubernetes export for random stacks: the manifests pass the schemas and the API server's
 // rules, and the output is deterministic.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
@@ -30,8 +30,8 @@ function optionsFor(stack: StackSpec, given: Omit<ExportOptions, "ingress" | "se
 
 test(
   "any stack exports to manifests that pass the Kubernetes schemas and the API server's validation rules",
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(arbitraryStack, arbitraryOptions, (stack, given) => {
         const { manifests, notes } = exportStack(stack, optionsFor(stack, given));
         expect([...manifests.flatMap(schemaFaults), ...ruleFaults(manifests)]).toEqual([]);
@@ -51,8 +51,8 @@ test(
 
 test(
   "exporting a stack twice gives the same manifests and does not modify the stack",
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(arbitraryStack, arbitraryOptions, (stack, given) => {
         const options = optionsFor(stack, given);
         const copy = structuredClone(stack);
@@ -68,10 +68,10 @@ test(
 
 test(
   "any string in a printed manifest parses back unchanged under YAML 1.1 and 1.2",
-  () => {
+  async () => {
     const odd = fc.constantFrom("\n", " ", "\t", "\r", "a", ":", "#", "-", "%", "\u0085", "\u2028", "\ufeff");
     const text = fc.oneof(fc.string(), fc.string({ unit: "binary" }), fc.string({ unit: odd, maxLength: 8 }));
-    fc.assert(
+    await fc.assert(
       fc.property(text, (value) => {
         const metadata = { name: "odd" };
         const manifest = { apiVersion: "v1", kind: "ConfigMap", metadata, data: { first: value, last: value } };
@@ -88,8 +88,8 @@ test(
 
 test(
   "the printed manifests of any stack parse back to the same data under YAML 1.1 and 1.2",
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(arbitraryStack, arbitraryOptions, (stack, given) => {
         const { manifests, notes } = exportStack(stack, optionsFor(stack, given));
         for (const manifest of manifests)

@@ -6,7 +6,7 @@ import { lstatSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, readlinkS
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { ar, type Entry, Packer } from "../../scripts/package/archive.ts";
 
@@ -38,7 +38,7 @@ const CONTENT = fc.oneof(
   fc.integer({ min: 510, max: 1_026 }).map((length) => new Uint8Array(length).fill(7)),
 );
 
-test("tar extracts every file, link and folder of a packed archive unchanged", () => {
+test("tar extracts every file, link and folder of a packed archive unchanged", async () => {
   const tree = fc.dictionary(
     NAME,
     fc.oneof(
@@ -47,7 +47,7 @@ test("tar extracts every file, link and folder of a packed archive unchanged", (
     ),
     { maxKeys: 8, noNullPrototype: true },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(tree, (inner) => {
       const entries: readonly Entry[] = [
         { kind: "directory", path: "folder/" },

@@ -1,6 +1,6 @@
 // Tests that a volume's list of copies and its stored form, which earlier releases read too, say the same.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import { holdersOf, nodesWith } from "#core/facts/volumes/copies.ts";
@@ -95,9 +95,9 @@ const causes = (generation: string): readonly Cause[] => [
   { kind: "imported", generation },
 ];
 
-test("any series of changes can be stored, and only `discard` takes data off the list", () => {
+test("any series of changes can be stored, and only `discard` takes data off the list", async () => {
   const step = fc.tuple(fc.constantFrom("a", "b", "c"), fc.nat(20));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 12 }), (steps) => {
       let pin: VolumePin = { id: asId("v"), copies: [] };
       for (const [at, [node, choice]] of steps.entries()) {

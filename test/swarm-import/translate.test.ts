@@ -1,6 +1,6 @@
 // Tests the translation of a Swarm by what davit's own Compose loader reads from the written files.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { hashBytes } from "#compose-disk/read-file.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
@@ -147,7 +147,7 @@ test("replicas, placement, resources, policies and the ports that Swarm chose ar
   });
 });
 
-test("any text in variables, labels and arguments arrives unchanged", () => {
+test("any text in variables, labels and arguments arrives unchanged", async () => {
   const piece = fc.oneof(
     fc.constantFrom(
       "$",
@@ -173,7 +173,7 @@ test("any text in variables, labels and arguments arrives unchanged", () => {
   );
   const text = fc.array(piece, { maxLength: 4 }).map((pieces) => pieces.join(""));
   const name = fc.constantFrom("A", "a.b", "$A", "x-a", "on", "010", "constructor");
-  fc.assert(
+  await fc.assert(
     fc.property(name, text, (key, value) => {
       const labels = { [key]: value };
       const { spec } = importedService(

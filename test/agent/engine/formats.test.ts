@@ -1,7 +1,7 @@
 // Tests the formats that the agent parses and writes: the engine's output stream, exec frames, log lines, image names,
 // and ports in engine error messages.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { registryOf } from "#core/model/access/registry-key.ts";
 import { encodeExecFrame, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
@@ -38,8 +38,8 @@ const anyChunks = fc.array(
 );
 
 describe("the engine's output stream", () => {
-  test("Docker's multiplexed output stream is decoded correctly wherever the network splits it", () => {
-    fc.assert(
+  test("Docker's multiplexed output stream is decoded correctly wherever the network splits it", async () => {
+    await fc.assert(
       fc.property(anyChunks, fc.array(fc.nat()), (chunks, cuts) => {
         const wire = Buffer.concat(chunks.map((chunk) => engineFrame(chunk.stream, chunk.bytes)));
         const decoder = new LogFrameDecoder();
@@ -69,9 +69,9 @@ describe("the engine's output stream", () => {
 });
 
 describe("exec frames", () => {
-  test("exec frames are decoded correctly wherever the network splits them", () => {
+  test("exec frames are decoded correctly wherever the network splits them", async () => {
     const anyFrames = fc.array(fc.record({ type: fc.nat(5), payload: fc.uint8Array({ maxLength: 300 }) }));
-    fc.assert(
+    await fc.assert(
       fc.property(anyFrames, fc.array(fc.nat()), (frames, cuts) => {
         const wire = Buffer.concat(frames.map((frame) => encodeExecFrame(frame.type, frame.payload)));
         const decoder = new ExecFrameDecoder();
@@ -91,9 +91,9 @@ describe("exec frames", () => {
 describe("log lines", () => {
   const AT = "2026-01-02T03:04:05.678901234Z";
 
-  test("log lines keep their timestamp and stream however the input is split", () => {
+  test("log lines keep their timestamp and stream however the input is split", async () => {
     const text = `${AT} héllo\r\n${AT} \n${AT} two words\n`;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.nat()), (cuts) => {
         const lines = new LogLineSplitter();
         const read = cut(new TextEncoder().encode(text), cuts).flatMap((bytes) =>

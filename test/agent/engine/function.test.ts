@@ -1,7 +1,7 @@
 // Tests the function runtime: the responses and log lines when a handler fails, when the watchdog intervenes, and which
 // libraries are mounted.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseLibraryPaths } from "#workers/agent/engine/function-engine.ts";
 import type { Handlers } from "#workers/function/bundle.ts";
@@ -137,8 +137,8 @@ test.each([
   },
 );
 
-test("a function's callers are read from the kernel's TCP table, and its outgoing connections are ignored", () => {
-  fc.assert(
+test("a function's callers are read from the kernel's TCP table, and its outgoing connections are ignored", async () => {
+  await fc.assert(
     fc.property(fc.ipV4(), fc.integer({ min: 1, max: 65_535 }), (address, port) => {
       const remote = `${Buffer.from(address.split(".").map(Number).toReversed()).toString("hex")}:${port.toString(16)}`;
       const row = (local: string, inode: number): string =>

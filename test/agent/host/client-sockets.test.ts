@@ -3,7 +3,7 @@
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { readListenersOfProcess } from "#workers/agent/host/listening.ts";
 import { lacksSignalHandler } from "#workers/agent/host/process-tree.ts";
@@ -90,9 +90,9 @@ test.each([
   expect(parseUsedConnections(`${LISTENER}${text}`)).toBe(count);
 });
 
-test("no text makes the parser fail or count more than its connections", () => {
+test("no text makes the parser fail or count more than its connections", async () => {
   const piece = fc.oneof(fc.string(), fc.constantFrom(LISTENER, connection("bytes_sent:9"), "\n", "\n\t"));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(piece), (pieces) => {
       const text = pieces.join("");
       expect(parseUsedConnections(text)).toBeLessThan(text.split("ESTAB").length);

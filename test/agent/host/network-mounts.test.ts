@@ -1,6 +1,6 @@
 // Tests which entries of a host's table of mounts count as network file systems.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { networkMountsIn } from "#workers/agent/host/network-mounts.ts";
 
@@ -18,10 +18,10 @@ test("shares count, unless they are Docker's volumes or a local disk covers a pa
   expect(networkMountsIn(table.join("\n"))).toEqual(["/mnt/nas"]);
 });
 
-test("any path is read as it was before the kernel escaped it", () => {
+test("any path is read as it was before the kernel escaped it", async () => {
   const property = fc.property(fc.string(), (name) => {
     const escaped = name.replaceAll("\\", "\\134").replaceAll(" ", "\\040");
     expect(networkMountsIn(`nas:/a /${escaped}x nfs rw 0 0\n`)).toEqual([`/${name}x`]);
   });
-  fc.assert(property, { seed: 1 });
+  await fc.assert(property, { seed: 1 });
 });

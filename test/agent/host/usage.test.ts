@@ -3,7 +3,7 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { containerCounters, hostCounters } from "#workers/agent/host/usage.ts";
 
@@ -80,12 +80,12 @@ test("a host's traffic is counted on its physical network cards, or on its exter
   expect(hostCounters(rootWith(files)).receivedBytes).toBe(200);
 });
 
-test("a container's traffic is summed over its interfaces, whatever their names and counter values", () => {
+test("a container's traffic is summed over its interfaces, whatever their names and counter values", async () => {
   const root = rootWith(VERSION_2);
   const links = fc.dictionary(fc.stringMatching(/^e[\w.@-]{0,14}$/), fc.integer({ min: 0, max: 2 ** 45 }), {
     minKeys: 1,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(links, (received) => {
       writeFileSync(join(root, "proc/42/net/dev"), netDev(received));
       const sum = Object.values(received).reduce((a, b) => a + b);

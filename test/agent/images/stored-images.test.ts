@@ -4,7 +4,7 @@
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { createVerifier } from "#auth/verifier.ts";
 import type { AgentClient } from "#coordinator/agent-client/client.ts";
@@ -164,7 +164,7 @@ test("an image reaches an edge node whatever the cuts and reboots, and no byte t
   // Each number is how many bytes of one request arrive before the link is cut.
   const anyCuts = fc.array(fc.integer({ min: 0, max: 1.5 * PIECE_BYTES }), { maxLength: 8 });
   await fc.assert(
-    fc.asyncProperty(anyCuts, async (cuts) => {
+    fc.property(anyCuts, async (cuts) => {
       const { images, engine, clock } = nodeWithoutPeers();
       const remainingCuts = [...cuts];
       let arrivedBytes = 0;

@@ -116,11 +116,11 @@ test.each([
   expect(() => decodeFolder(new TextEncoder().encode(JSON.stringify(value)))).toThrow("read a folder's files");
 });
 
-test("whatever paths an uploaded folder contains, they are either refused or written inside the target folder", () => {
+test("whatever paths an uploaded folder contains, they are either refused or written inside the target folder", async () => {
   const path = constantFrom("a", "b", "c", "a/b", "a/c", "a/b/c", ".", "..", "a/../b", "/a");
   const owned = { path, mode: nat(0o1000), data: constantFrom("", "YQ==") };
   const entry = record({ kind: constantFrom("file", "directory", "directory", "link"), to: path, ...owned });
-  check(
+  await check(
     property(array(entry, { maxLength: 4 }), (value) => {
       let found: readonly FolderEntry[];
       try {

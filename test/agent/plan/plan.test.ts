@@ -1,7 +1,7 @@
 // Property tests of the agent's planner. For any stored state and any containers, planning converges, states only
 // advance within an attempt, and foreign containers are left alone. The whole agent is also tested under random faults.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { stateRank } from "#core/assignments/merge-status.ts";
 import type { TaskId } from "#core/base/ids.ts";
@@ -144,8 +144,8 @@ function expectForward(before: TaskStatus | undefined, after: TaskStatus): void 
 }
 
 describe("the agent's planner", () => {
-  test("when a restored coordinator reassigns a failed task that was already shut down, the agent sets no timer for that task", () => {
-    const [anyState = expect.fail("no input")] = fc.sample(anyInput, { seed: 1, numRuns: 1 });
+  test("when a restored coordinator reassigns a failed task that was already shut down, the agent sets no timer for that task", async () => {
+    const [anyState = expect.fail("no input")] = await fc.sample(anyInput, { seed: 1, numRuns: 1 });
     const first = firstRun(taskId(1), "boot-1", NOW_MS - 10_000);
     const run: TaskRun = { ...first, status: { ...first.status, state: "failed" }, retryAtMs: NOW_MS - 5_000 };
     const tasks = (desired: DesiredState): PlanInput["tasks"] =>
@@ -155,8 +155,8 @@ describe("the agent's planner", () => {
     expect(planAgent({ ...shutDown, tasks: tasks("running") }).replanAtMs).toBeUndefined();
   });
 
-  test("the agent's reconciliation converges: after a few rounds, its plan stays the same and changes no more records", () => {
-    fc.assert(
+  test("the agent's reconciliation converges: after a few rounds, its plan stays the same and changes no more records", async () => {
+    await fc.assert(
       fc.property(anyInput, (first) => {
         let input = first;
         for (let pass = 0; pass < 8; pass++) {
@@ -174,8 +174,8 @@ describe("the agent's planner", () => {
     );
   });
 
-  test("the agent plans operations only on its own cluster's containers, at most one per target, and none while another operation runs on that target", () => {
-    fc.assert(
+  test("the agent plans operations only on its own cluster's containers, at most one per target, and none while another operation runs on that target", async () => {
+    await fc.assert(
       fc.property(anyInput, fc.subarray([...NUMBERS]), (input, busyNumbers) => {
         const busy = new Set(busyNumbers.map((number) => `task/${taskId(number)}`));
         const { operations } = planAgent({ ...input, busyResourceKeys: busy });
@@ -189,8 +189,8 @@ describe("the agent's planner", () => {
     );
   });
 
-  test("the agent's plan never creates or starts a container for a task that already has a running one or should stop", () => {
-    fc.assert(
+  test("the agent's plan never creates or starts a container for a task that already has a running one or should stop", async () => {
+    await fc.assert(
       fc.property(anyInput, (input) => {
         for (const operation of planAgent(input).operations) {
           if (operation.kind !== "create" && operation.kind !== "start") continue;
@@ -208,8 +208,8 @@ describe("the agent's planner", () => {
     );
   });
 
-  test("until the agent has received its task assignments, it plans no operation, whatever containers exist", () => {
-    fc.assert(
+  test("until the agent has received its task assignments, it plans no operation, whatever containers exist", async () => {
+    await fc.assert(
       fc.property(anyInput, (input) => {
         expect(planAgent({ ...input, node: undefined })).toMatchObject({
           operations: [],
@@ -312,7 +312,7 @@ class FaultInjector {
 describe("the agent under random faults", () => {
   test("under random faults each task has at most one running container, its state only advances, and the agent converges to its assignments", async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(anyFault, { maxLength: 25 }), async (faults) => {
+      fc.property(fc.array(anyFault, { maxLength: 25 }), async (faults) => {
         const storm = new FaultInjector();
         await storm.begin();
         for (const fault of faults) await storm.inject(fault);

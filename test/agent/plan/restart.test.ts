@@ -1,6 +1,6 @@
 // Tests the restart policy: whether and when an attempt that ended is followed by another one.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { RestartPolicy } from "#core/model/services/service-spec.ts";
 import { decideRetry, type EndedAttempt, STABLE_RUN_MS, RETRY_DELAY_MIN_MS } from "#workers/agent/plan/base/restart.ts";
@@ -69,8 +69,8 @@ describe("the restart policy", () => {
     });
   });
 
-  test("from its second consecutive failure on, a task is restarted with a delay, whatever its restart policy", () => {
-    fc.assert(
+  test("from its second consecutive failure on, a task is restarted with a delay, whatever its restart policy", async () => {
+    await fc.assert(
       fc.property(fc.nat(5_000), fc.integer({ min: 1, max: 1_000 }), (delayMs, quickExits) => {
         const decision = decideRetry({ ...RUN, quickExits }, { ...FAILED, policy: { ...POLICY, delayMs } });
         if (!("retryAtMs" in decision)) throw new Error("it was to be tried again");

@@ -1,6 +1,6 @@
 // Tests the agent's side of its lease. The lease always counts from the time when the acknowledged heartbeat was sent.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   type AgentLease,
@@ -53,13 +53,13 @@ describe("the agent's lease", () => {
     expect(applyRenewal(next, 3, LEASE_MS)).toBe(next);
   });
 
-  test("a lease never gets shorter and never ends later than one lease duration after the last heartbeat sent", () => {
+  test("a lease never gets shorter and never ends later than one lease duration after the last heartbeat sent", async () => {
     const step = fc.oneof(
       fc.record({ kind: fc.constant("heartbeat" as const), afterMs: fc.nat(5_000) }),
       fc.record({ kind: fc.constant("leaseRenewal" as const), seq: fc.nat(30) }),
       fc.record({ kind: fc.constant("session" as const) }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step), (steps) => {
         let lease = initialLease();
         let nowMs = 0;

@@ -1,6 +1,6 @@
 // Tests that the large requests of a confined token cannot keep the coordinator's main thread busy.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { countValues, LARGE_BODY_BYTES, LargeBodies, MAX_CONFINED_VALUES } from "#api/server/large-bodies.ts";
 import { scopesOfToken } from "#auth/roles.ts";
@@ -65,9 +65,9 @@ function itemsOf(value: unknown): number {
   return items.reduce((sum: number, item) => sum + itemsOf(item), Math.max(1, items.length));
 }
 
-test("the count of a JSON text's values is the number of its items, whatever its strings contain", () => {
+test("the count of a JSON text's values is the number of its items, whatever its strings contain", async () => {
   const strings = fc.string({ unit: fc.constantFrom('"', "\\", ",", "[", "{", "é") });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.jsonValue(), fc.dictionary(strings, strings), (value, texts) => {
       const json = JSON.stringify([value, texts]);
       expect(countValues(Buffer.from(json))).toBe(itemsOf(JSON.parse(json)));

@@ -1,7 +1,7 @@
 // Tests the updates of the routes from the coordinator's encoding to the agent's store: the agent must end up with the
 // coordinator's document, and a small change must be small.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   type AgentRoutes,
@@ -144,7 +144,7 @@ test("after each update of any series, the agent has the same routes as the coor
     hasReconnected: fc.constantFrom(false, false, true),
   });
   await fc.assert(
-    fc.asyncProperty(fc.array(anyStep, { minLength: 2, maxLength: 6 }), async (steps) => {
+    fc.property(fc.array(anyStep, { minLength: 2, maxLength: 6 }), async (steps) => {
       const store = await RoutesStore.load(new MemoryDisk(), hasher);
       let known = NO_ROUTES;
       for (const { sections, encoding, hasReconnected } of steps) {

@@ -350,7 +350,7 @@ describe("flapping", () => {
 
   test("however often a problem comes and goes, it causes at most three notifications per hour, and the last one reflects the final state", async () => {
     const seconds = fc.oneof(fc.integer({ min: 5, max: 200 }), fc.integer({ min: 200, max: 2_400 }));
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.array(fc.tuple(seconds, seconds), { maxLength: 12 }),
       fc.boolean(),
       async (rhythm, isJob) => {

@@ -1,6 +1,6 @@
 // Tests that incremental planning, which skips up-to-date services, always produces the same plan as full planning.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { UpToDateServices } from "#coordinator/scheduler/up-to-date-services.ts";
 import { asId, idSourceFrom, type NodeId } from "#core/base/ids.ts";
@@ -49,9 +49,9 @@ class PlanComparison {
 }
 
 describe("incremental planning", () => {
-  test("incremental scheduling produces the same steps and the same next run time as scheduling all services from scratch", () => {
+  test("incremental scheduling produces the same steps and the same next run time as scheduling all services from scratch", async () => {
     let skipped = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(anyEvent, { minLength: 5, maxLength: 30, size: "max" }), (events) => {
         const story = new RandomScenario();
         const twice = new PlanComparison(story.model);

@@ -5,7 +5,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import type { UsageView } from "#contract/monitoring/usage.ts";
 import { type HistoryFile, createHistoryFile } from "#coordinator/usage/history-file.ts";
@@ -127,7 +127,7 @@ test("malformed counters from a node never produce non-numeric usage or affect t
   const cluster = new MeteredCluster();
   const meter = await cluster.start();
   await fc.assert(
-    fc.asyncProperty(fc.jsonValue({ maxDepth: 1 }), async (value) => {
+    fc.property(fc.jsonValue({ maxDepth: 1 }), async (value) => {
       const tasks = Object.fromEntries(cluster.model.live("web").map(({ id }) => [id, { memoryBytes: value }]));
       cluster.answer = (reading) => ({ ...reading, node: value, services: value, tasks });
       const usage = await cluster.present(meter);

@@ -1,7 +1,7 @@
 // Tests how volume backups and restores run: what they are told, which ones wait for each other, and that they finish
 // however often the coordinator is killed.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { createToken } from "#core/commands/access/tokens.ts";
 import { backUpVolume, cancelRestore, restoreVolume, verifyBackup } from "#core/commands/backups/volume-backups.ts";
@@ -11,7 +11,7 @@ import { Scenario, type CallOutcome } from "./backup-scenario.ts";
 test("after the coordinator is killed, it repeats an interrupted volume backup or restore with the same password, but never a finished one", async () => {
   const fates = fc.array(fc.constantFrom<CallOutcome>("works", "dies"), { maxLength: 6 });
   await fc.assert(
-    fc.asyncProperty(fates, async (given) => {
+    fc.property(fates, async (given) => {
       const story = new Scenario(given);
       const { shop, worldOf } = story;
       for (let turn = 0; turn < 2; turn++) {

@@ -1,7 +1,7 @@
 // Tests volume replicas. A replica is always consistent, despite failures and coordinator restarts. Services start from
 // it only when the node with the data is lost.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { VolumeReplicaClient } from "#coordinator/volumes/clients/replica-calls.ts";
 import { VolumeReplicaController } from "#coordinator/volumes/volume-replica-controller.ts";
@@ -139,7 +139,7 @@ class Scenario {
 test("a volume replica is completed despite failures and restarts, is consistent, and stays up to date", async () => {
   const fates = fc.array(fc.constantFrom<CallOutcome>("works", "works", "fails", "dies"), { maxLength: 14 });
   await fc.assert(
-    fc.asyncProperty(fates, fc.boolean(), async (given, isBusy) => {
+    fc.property(fates, fc.boolean(), async (given, isBusy) => {
       const story = new Scenario(given);
       story.hosts.isBusy = isBusy;
       for (let turn = 0; turn < 45; turn++) await story.wait(60_000);

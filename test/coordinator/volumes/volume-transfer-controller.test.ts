@@ -1,6 +1,6 @@
 // Tests that volume moves finish or end cleanly, despite failures and coordinator restarts.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
 import { VolumeTransferController } from "#coordinator/volumes/volume-transfer-controller.ts";
@@ -113,7 +113,7 @@ class Scenario {
 test("a volume move finishes despite failures and restarts, or is abandoned after three failures", async () => {
   const fates = fc.array(fc.constantFrom<CallOutcome>("works", "fails", "dies"), { maxLength: 8 });
   await fc.assert(
-    fc.asyncProperty(fates, async (given) => {
+    fc.property(fates, async (given) => {
       const story = new Scenario(given);
       const { shop } = story;
       shop.run(moveVolume({ ref: "data", node: shop.other, worldOf: story.worldOf }));

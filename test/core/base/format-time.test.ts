@@ -1,11 +1,11 @@
 // Tests the core's own calendar against that of the runtime.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatUtcMinute } from "#core/base/format-time.ts";
 
-test("a time is formatted as the minute that Date gives for it", () => {
-  fc.assert(
+test("a time is formatted as the minute that Date gives for it", async () => {
+  await fc.assert(
     fc.property(fc.date({ min: new Date(0), max: new Date("2500-01-01"), noInvalidDate: true }), (date) => {
       expect(formatUtcMinute(date.getTime())).toBe(`${date.toISOString().slice(0, 16).replace("T", " ")} UTC`);
     }),

@@ -1,14 +1,14 @@
 // Tests the parsing and comparison of IPv4 and IPv6 addresses and networks.
 
 import { isIPv4, isIPv6 } from "node:net";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { clientKeyOf, isAddressOrNetwork, isIpv4, isIpv6, overlaps } from "#core/base/ip-address.ts";
 
-test("a text counts as an IPv4 or IPv6 address exactly when Node.js says so", () => {
+test("a text counts as an IPv4 or IPv6 address exactly when Node.js says so", async () => {
   const part = fc.constantFrom(":", ":", "::", "0", "1:", "fD00:", "12345", "g", ".", "1.2.3.4", "01.2.3.4", "256");
   const nearAddress = fc.array(part, { maxLength: 12 }).map((parts) => parts.join(""));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.ipV4(), fc.ipV6(), nearAddress), (text) => {
       expect([isIpv4(text), isIpv6(text)]).toEqual([isIPv4(text), isIPv6(text)]);
     }),

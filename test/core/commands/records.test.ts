@@ -66,8 +66,8 @@ describe("record lookup", () => {
 });
 
 describe("record index", () => {
-  test("a record's index increases by one with each change, stays the same otherwise, and is checked when the record is written", () => {
-    fc.assert(
+  test("a record's index increases by one with each change, stays the same otherwise, and is checked when the record is written", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.integer({ min: 0, max: 4 }), { minLength: 1, maxLength: 10 }), (counts) => {
         const state = initialState();
         run(state, deployStack(stackOf("shop", [serviceOf("shop", "web", { replicas: 0 })])));

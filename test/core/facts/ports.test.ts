@@ -49,10 +49,10 @@ describe("host ports", () => {
   });
 });
 
-test("from a port range, the preferred port is chosen if it is free, and otherwise the first free port", () => {
+test("from a port range, the preferred port is chosen if it is free, and otherwise the first free port", async () => {
   const ips = constantFrom(undefined, "0.0.0.0", "10.0.0.7", "10.0.0.8");
   const claim = record({ published: integer({ min: 1, max: 8 }), protocol: constantFrom("tcp", "udp"), hostIp: ips });
-  check(
+  await check(
     property(array(claim, { maxLength: 12 }), ips, array(integer({ min: 2, max: 7 })), (raw, hostIp, preferred) => {
       const claims = raw.map((one) => place(one.hostIp, one.published, one.protocol));
       const free = [2, 3, 4, 5, 6, 7].filter(

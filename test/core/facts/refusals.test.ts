@@ -1,6 +1,6 @@
 // Tests that refused requests are aggregated by actor, action and subject, with a bounded number of entries per actor.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   addDeniedRequest,
@@ -26,12 +26,12 @@ describe("refused requests", () => {
     expect(addDeniedRequest(known, refusal("bob", "scale", "shop_web", 12))).toMatchObject({ count: 1, firstAtMs: 12 });
   });
 
-  test("the audit log counts every refused request, but keeps a limited number of entries per caller, however many resources the caller tries", () => {
+  test("the audit log counts every refused request, but keeps a limited number of entries per caller, however many resources the caller tries", async () => {
     const requests = fc.array(
       fc.record({ action: fc.constantFrom("scale", "deploy"), subject: fc.integer({ max: 200, min: 0 }) }),
       { maxLength: 400 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(requests, (all) => {
         const known: DeniedRequestsByActor = new Map();
         all.forEach(

@@ -1,6 +1,6 @@
 // Tests the translation of Traefik's labels into routes of the ingress.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
 import { serviceWarnings } from "#core/commands/warnings/deploy-warnings.ts";
@@ -22,7 +22,7 @@ test("routers for HTTP and HTTPS become one route, and what has no translation i
   );
 });
 
-test("any list of hosts becomes YAML with a route for each, to the port of the router's service", () => {
+test("any list of hosts becomes YAML with a route for each, to the port of the router's service", async () => {
   const hostLists = fc.uniqueArray(fc.domain(), { minLength: 1 });
   const property = fc.property(hostLists, fc.constantFrom("`, `", "`) || Host(`"), (hosts, separator) => {
     const line = ingressLineOf({
@@ -35,7 +35,7 @@ test("any list of hosts becomes YAML with a route for each, to the port of the r
       "x-davit": { ingress: hosts.map((host) => ({ host, port: 80, tls: "off" })) },
     });
   });
-  fc.assert(property, { seed: 1 });
+  await fc.assert(property, { seed: 1 });
 });
 
 const LABELS =

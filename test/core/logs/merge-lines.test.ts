@@ -1,6 +1,6 @@
 // Tests that merging logs gives the same lines as sorting all of them, for any division into logs and batches.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { toLogTime } from "#core/logs/line-filter.ts";
 import { mergeLogs } from "#core/logs/merge-lines.ts";
@@ -13,7 +13,7 @@ test("merged logs are sorted by time, and limited to the newest lines of each ta
     size: "medium",
   });
   await fc.assert(
-    fc.asyncProperty(lines, fc.integer({ min: 1, max: 4 }), limit, limit, async (unsorted, batchSize, tail, last) => {
+    fc.property(lines, fc.integer({ min: 1, max: 4 }), limit, limit, async (unsorted, batchSize, tail, last) => {
       const all = unsorted
         .toSorted((a, b) => a.second - b.second)
         .map(({ second, log }) => ({ at: toLogTime(second * 1_000), attempt: log, taskId: `t${log % 2}` }));

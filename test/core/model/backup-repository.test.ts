@@ -1,6 +1,6 @@
 // Tests the parsing of backup repository addresses as users write them.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseRepository } from "#core/model/volumes/backup-repository.ts";
 
@@ -36,7 +36,7 @@ test.each([
   expect(parseRepository(text)).toBeUndefined();
 });
 
-test("a parsed backup repository never has parts that a shell or restic could misinterpret", () => {
+test("a parsed backup repository never has parts that a shell or restic could misinterpret", async () => {
   const part = fc.constantFrom(
     "n2",
     "sftp:",
@@ -55,7 +55,7 @@ test("a parsed backup repository never has parts that a shell or restic could mi
     "\n",
   );
   const texts = fc.array(part, { maxLength: 8 }).map((parts) => parts.join(""));
-  fc.assert(
+  await fc.assert(
     fc.property(texts, (text) => {
       const place = parseRepository(text);
       if (place === undefined) return;

@@ -18,8 +18,8 @@ const anyChanges = fc.array(
     ),
 ) as fc.Arbitrary<Change[]>;
 
-test("a draft equals a changed copy of its base, and leaves the base as it was", () => {
-  fc.assert(
+test("a draft equals a changed copy of its base, and leaves the base as it was", async () => {
+  await fc.assert(
     fc.property(anyChanges, fc.array(anyChanges), (initialChanges, batches) => {
       const base = emptyState();
       applyChanges(base, initialChanges);

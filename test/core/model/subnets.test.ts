@@ -1,6 +1,6 @@
 // Tests how the address pool is divided into the nodes' mesh addresses, the nodes' subnets and the service addresses.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { parseCidr, renderCidr } from "#core/base/ip-address.ts";
 import {
@@ -60,8 +60,8 @@ describe("service addresses", () => {
     expect(nextServiceAddress(pool, taken, "10.210.15.200")).toBe("10.210.15.7");
   });
 
-  test("the next service address is always a free one, whichever address was allocated last", () => {
-    fc.assert(
+  test("the next service address is always a free one, whichever address was allocated last", async () => {
+    await fc.assert(
       fc.property(
         fc.uniqueArray(fc.integer({ min: 1, max: 254 }), { maxLength: 253 }),
         fc.integer({ min: 1, max: 254 }),

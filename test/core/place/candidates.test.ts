@@ -33,8 +33,8 @@ function world(): WorldModel {
 }
 
 describe("cached candidate nodes", () => {
-  test("the scheduler's cache of candidate nodes returns the best node after any sequence of reservations and releases", () => {
-    fc.assert(
+  test("the scheduler's cache of candidate nodes returns the best node after any sequence of reservations and releases", async () => {
+    await fc.assert(
       fc.property(fc.array(move, { maxLength: 40 }), (moves) => {
         const model = world();
         const cluster = new ClusterUsage(model.state, false);

@@ -60,8 +60,8 @@ function expectCounts(cluster: ClusterUsage, id: Task["serviceId"], tasks: reado
   }
 }
 
-test("the counts of a service's tasks on each node are right after any placements and stops", () => {
-  fc.assert(
+test("the counts of a service's tasks on each node are right after any placements and stops", async () => {
+  await fc.assert(
     fc.property(fc.array(anyTask), fc.array(anyAction), (stored, actions) => {
       const { state } = createModel();
       const tasks = stored.map((fields, index) => taskOf(index, fields));

@@ -1,6 +1,6 @@
 // Tests the parsing of placement constraints and which nodes meet them.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   describeUnmetConstraint,
@@ -107,9 +107,9 @@ describe("constraint parsing", () => {
     expect(problem(text)).toMatch(expected);
   });
 
-  test("a parsed constraint is rendered in a form that parses to the same constraint", () => {
+  test("a parsed constraint is rendered in a form that parses to the same constraint", async () => {
     const value = fc.constantFrom("a", "b-*", "10.0.0.0/8", "5", "1.5", "?x", "a, b");
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.constantFrom("node.ip", "node.hostname", "node.labels.a.b"),
         fc.constantFrom(...CONSTRAINT_OPERATORS),
@@ -123,8 +123,8 @@ describe("constraint parsing", () => {
     );
   });
 
-  test("the constraint parser never throws, whatever the input", () => {
-    fc.assert(
+  test("the constraint parser never throws, whatever the input", async () => {
+    await fc.assert(
       fc.property(fc.string({ maxLength: 80 }), (text) => {
         for (const written of [text, `node.labels.a ${text}`])
           expect(Object.keys(parseConstraint(written))).toHaveLength(1);
@@ -152,8 +152,8 @@ describe("glob patterns", () => {
       );
   });
 
-  test("constraint pattern matching agrees with a regular expression and stays fast with many stars", () => {
-    fc.assert(
+  test("constraint pattern matching agrees with a regular expression and stays fast with many stars", async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.constantFrom("a", "b", "*", "?"), { maxLength: 8 }),
         fc.array(fc.constantFrom("a", "b"), { maxLength: 8 }),

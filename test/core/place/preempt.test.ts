@@ -1,7 +1,7 @@
 // Tests preemption: which tasks are stopped for a task of higher priority, which never are, and that preemption
 // terminates.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { WorldModel } from "#test/fakes/world-model.ts";
 import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated, waitReasons } from "./placing.ts";
@@ -141,14 +141,14 @@ describe("preemption", () => {
     expectSteadyState(world);
   });
 
-  test("for any priorities, preemption reaches a steady state and only stops tasks of lower priority", () => {
+  test("for any priorities, preemption reaches a steady state and only stops tasks of lower priority", async () => {
     const service = fc.record({
       replicas: fc.integer({ min: 1, max: 6 }),
       cpus: fc.constantFrom(0.5, 1, 2, 3),
       priority: fc.constantFrom(0, 0, 5, 10, 500),
       preempt: fc.boolean(),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(service, { minLength: 2, maxLength: 6 }),
         fc.integer({ min: 1, max: 4 }),

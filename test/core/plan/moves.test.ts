@@ -291,13 +291,13 @@ describe("a rebalance", () => {
     expectSteadyState(world);
   });
 
-  test("for any placement, a rebalance never reduces healthy tasks, reaches a steady state, and finds no more moves after a few rounds", () => {
+  test("for any placement, a rebalance never reduces healthy tasks, reaches a steady state, and finds no more moves after a few rounds", async () => {
     const service = fc.record({
       replicas: fc.integer({ min: 1, max: 6 }),
       cpus: fc.constantFrom(0, 0.5, 1),
       binpack: fc.boolean(),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(service, { minLength: 1, maxLength: 4 }),
         fc.integer({ min: 1, max: 3 }),

@@ -1,7 +1,7 @@
 // Defines the events of random scenarios and applies them to the cluster model. After each event, time advances a
 // little, the planner runs until it has no more steps, every step is checked, and the agents do their work.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { asId, type NodeId } from "#core/base/ids.ts";
 import { rebalance } from "#core/commands/services/rebalance.ts";

@@ -2,7 +2,7 @@
 // Every step must keep the invariants. When the events stop, all services must converge and planning again must change
 // nothing.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { isHealthy } from "#core/facts/services/tasks.ts";
 import type { Service, Task } from "#core/model/records.ts";
@@ -125,8 +125,8 @@ const LOST_ON_TRIAL: readonly ScenarioEvent[] = [
 const RUNS = Number(process.env["PLANNER_RUNS"] ?? 200);
 
 describe("random scenarios", () => {
-  test("in random scenarios, every planner step keeps the invariants and all services converge once the faults stop", () => {
-    fc.assert(
+  test("in random scenarios, every planner step keeps the invariants and all services converge once the faults stop", async () => {
+    await fc.assert(
       fc.property(fc.array(anyEvent, { minLength: 5, maxLength: 40, size: "max" }), (events) => {
         const story = new RandomScenario();
         for (const one of events) story.apply(one);

@@ -1,7 +1,7 @@
 // Tests that frames decode to the values that were encoded. This includes routes frames, which are assembled from
 // sections that were encoded earlier.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Routes } from "#core/model/network/routes.ts";
 import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
@@ -13,7 +13,7 @@ type Section = Routes["sections"][string];
 const anySection = fc.record({ hash: fc.string(), content: fc.jsonValue() }) as unknown as fc.Arbitrary<Section>;
 const position = { epoch: 3, generation: 17 };
 
-test("a network configuration message survives encoding and decoding unchanged, with any content and with sections that are already encoded", () => {
+test("a network configuration message survives encoding and decoding unchanged, with any content and with sections that are already encoded", async () => {
   const anyPut = fc.dictionary(fc.string({ unit: "grapheme" }), anySection, { maxKeys: 4, noNullPrototype: true });
   const anyDelta = fc.record(
     {
@@ -24,7 +24,7 @@ test("a network configuration message survives encoding and decoding unchanged, 
     },
     { requiredKeys: ["put", "drop"] },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(anyDelta, { minLength: 1, maxLength: 3 }), (deltas) => {
       const frames = deltas.map(({ more, ...delta }): RoutesFrame => {
         const frame = { type: "routes" as const, delta: { ...position, ...delta } };

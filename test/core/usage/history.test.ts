@@ -1,7 +1,7 @@
 // Tests the usage history. Recorded values are returned at the right time despite gaps and clock changes, and the
 // history's size is bounded.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { UsageView } from "#contract/monitoring/usage.ts";
 import { emptyHistory, historyView, MAX_SERIES, recordUsage, CLUSTER_SERIES_KEY } from "#core/usage/history.ts";
@@ -15,10 +15,10 @@ function usageOf(cpuCores: number, services: readonly string[] = ["web"]): Usage
   return { at: "", nodes, services: used, tasks: [], missing: [] };
 }
 
-test("each data point of the usage history is the mean of the minutes recorded in its interval, or null if there are none", () => {
+test("each data point of the usage history is the mean of the minutes recorded in its interval, or null if there are none", async () => {
   const gap = fc.oneof(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 1, max: 1_600 }));
   const entries = fc.array(fc.tuple(gap, fc.nat(64)), { maxLength: 30 });
-  fc.assert(
+  await fc.assert(
     fc.property(entries, fc.nat(200), fc.constantFrom(1, 3_600, 7_200, 7_201, 86_400), (given, later, seconds) => {
       const history = emptyHistory();
       let now = START;

@@ -3,7 +3,7 @@
 import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { type ArchiveContents, validateTarStream } from "#core/volumes/tar-validation.ts";
 import { tarOf } from "#test/tar-archive.ts";
@@ -28,7 +28,7 @@ const CONTENT = tarOf("seq 300 > one; head -c 2048 /dev/zero > zeros; echo 1 > t
 test("the tar validator passes a complete archive through unchanged in chunks of any size, and rejects a truncated one", async () => {
   const sizes = fc.array(fc.integer({ min: 1, max: 2_000 }), { minLength: 1, maxLength: 5 });
   await fc.assert(
-    fc.asyncProperty(sizes, fc.integer({ min: 512, max: CONTENT.length - 1 }), async (pieces, cut) => {
+    fc.property(sizes, fc.integer({ min: 512, max: CONTENT.length - 1 }), async (pieces, cut) => {
       expect(Buffer.compare(await readThrough(CONTENT, pieces), CONTENT)).toBe(0);
       await expect(readThrough(CONTENT.subarray(0, cut), pieces)).rejects.toThrow(
         "import data: the tar archive is cut off",

@@ -1,11 +1,11 @@
 // Tests how the dashboard merges log lines, and the query that it sends for a search.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { LogLine } from "#contract/services/tasks.ts";
 import { mergeLines, toLogQuery } from "#dashboard/model/log-lines.ts";
 
-test("overlapping parts of a log give each line once and in order, even if tasks write the same text at the same time", () => {
+test("overlapping parts of a log give each line once and in order, even if tasks write the same text at the same time", async () => {
   const log = Array.from({ length: 20 }, (_, index): LogLine => {
     const at = new Date(index >> 1).toISOString();
     return { task: "web.1", taskId: `t${index % 2}`, node: "n1", stream: "stdout", at, text: "same" };
@@ -15,12 +15,12 @@ test("overlapping parts of a log give each line once and in order, even if tasks
     expect(merged.map(({ at }) => at)).toEqual(log.map(({ at }) => at));
     expect(new Set(merged)).toEqual(new Set(log));
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
-test("a search for plain text matches exactly that text", () => {
+test("a search for plain text matches exactly that text", async () => {
   const property = fc.property(fc.string({ minLength: 1 }), (text) => {
     expect(new RegExp(toLogQuery({ text, isRegex: false }).grep ?? "").exec(text)?.[0]).toBe(text);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

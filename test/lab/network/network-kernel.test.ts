@@ -4,7 +4,7 @@
 
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import type { ServiceRoutes } from "#core/model/network/routes.ts";
@@ -423,9 +423,8 @@ describe("rendered rulesets", () => {
   });
 
   test("nft accepts the rulesets of random network configurations, and the diffs between them", async () => {
-    const views = fc
-      .sample(anyServices, 20)
-      .map((services) => viewOf(services, { wakeListeners: activationsOf(services) }));
+    const samples = await fc.sample(anyServices, { numRuns: 20 });
+    const views = samples.map((services) => viewOf(services, { wakeListeners: activationsOf(services) }));
     for (const [at, view] of views.entries()) {
       const [old, next] = [planFirewall(view, FACTS), planFirewall(views[at + 1] ?? view, FACTS)];
       await expectAccepted(`${renderRuleset(old)}${renderDifference(old, next) ?? ""}`);

@@ -1,16 +1,16 @@
 // Tests the quoting of commands for a remote shell.
 
 import { spawnSync } from "node:child_process";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { quoteWord } from "#core/base/shell-word.ts";
 import { quoteArgv, rootArgv } from "#ssh/base/quote.ts";
 
-test("a shell splits a quoted argv into the original arguments, whatever characters they contain", () => {
+test("a shell splits a quoted argv into the original arguments, whatever characters they contain", async () => {
   const word = fc
     .oneof(fc.string({ unit: "binary" }), fc.stringMatching(/^[ '"`$\\\n!*?~#;&|<>(){}[\]=-]*$/))
     .map((text) => text.replaceAll("\0", ""));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(word, { maxLength: 5 }), (words) => {
       const result = spawnSync("/bin/sh", ["-c", quoteArgv(["printf", String.raw`%s\0`, ...words])]);
       const shown = words.length === 0 ? [""] : words;

@@ -4,7 +4,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { isEncrypted } from "#ssh/config/key-files.ts";
 import { verifyHostKey, parseKnownHosts } from "#ssh/config/known-hosts.ts";
@@ -282,9 +282,9 @@ describe("with OpenSSH", () => {
     expect(resolveTarget("web", options({ home: join(home, "other"), environment: WITH_SSH })).port).toBe(23);
   });
 
-  test("davit splits a line into the same words as ssh", () => {
+  test("davit splits a line into the same words as ssh", async () => {
     const unit = fc.constantFrom("a", "b", " ", "\t", "\\", "\\", '"', "'", "#", '"a b"', "'\\ '");
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string({ unit, maxLength: 12, size: "max" }), (text) => {
         const line = `SendEnv first ${text}`;
         put("config", line);

@@ -1,6 +1,6 @@
 // Tests a device's side of an invitation: the token, and its requests to a gateway, which is an SSH server on loopback.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, expect, test } from "vitest";
 import { readHostKey } from "#ssh/connection/connection.ts";
 import { createCoordinatorCalls } from "#ssh/invitation/coordinator-calls.ts";
@@ -36,9 +36,9 @@ test("a token survives line breaks", () => {
   expect(decodeToken(` ${encodeToken(TOKEN).replaceAll(/.{20}/g, "$&\r\n")}`)).toEqual(TOKEN);
 });
 
-test("a token that is cut or mistyped at any place is refused", () => {
+test("a token that is cut or mistyped at any place is refused", async () => {
   const token = encodeToken(TOKEN);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 7, max: token.length - 1 }), (at) => {
       expect(() => decodeToken(token.slice(0, at))).toThrow("incomplete or mistyped");
       const mistyped = `${token.slice(0, at)}${token[at] === "a" ? "b" : "a"}${token.slice(at + 1)}`;

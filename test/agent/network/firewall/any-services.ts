@@ -1,6 +1,6 @@
 // Generates random services for property tests which check that nft accepts the rules for any network view.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { asId } from "#core/base/ids.ts";
 import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import { endpoint, inNetworks, service } from "./views.ts";

@@ -1,7 +1,7 @@
 // Tests incremental nftables updates. A small interpreter of nft commands applies the diff between two tables, and the
 // result must equal the second table.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   type Chain,
@@ -79,8 +79,8 @@ const tables: fc.Arbitrary<Ruleset> = fc
     return { table: "ip test", sets, chains };
   });
 
-test("the diff between any two nftables tables turns the first into the second, in an order that the kernel accepts", () => {
-  fc.assert(
+test("the diff between any two nftables tables turns the first into the second, in an order that the kernel accepts", async () => {
+  await fc.assert(
     fc.property(tables, tables, (old, next) => {
       const { sets, chains } = applyScript(old, renderDifference(old, next) ?? fail("it can be changed"));
       const wanted = new Map(
@@ -92,8 +92,8 @@ test("the diff between any two nftables tables turns the first into the second, 
   );
 });
 
-test("the diff between two equal nftables tables is empty", () => {
-  fc.assert(
+test("the diff between two equal nftables tables is empty", async () => {
+  await fc.assert(
     fc.property(tables, (table) => {
       expect(renderDifference(table, structuredClone(table))).toBe("");
     }),

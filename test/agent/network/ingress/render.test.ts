@@ -2,7 +2,7 @@
 // hostile values must stay inside their quotes.
 
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import type { IngressSpec } from "#core/model/network/ingress.ts";

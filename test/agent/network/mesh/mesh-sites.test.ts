@@ -1,6 +1,6 @@
 // Tests the mesh of a cluster with edge nodes: which nodes are WireGuard peers, and how the others reach each other.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import { isMissedLink, nextHopOf } from "#core/mesh/paths.ts";
@@ -60,7 +60,7 @@ test("an edge node and a gateway that it does not reach use another gateway, unt
   expect(planMesh(mesh, "n6", underlay)?.wireguard?.peers[0]?.allowedIps).toEqual(["10.210.0.1/32", "10.210.1.0/24"]);
 });
 
-test("whichever gateways the edge nodes reach, each pair of nodes has one working way for both directions", () => {
+test("whichever gateways the edge nodes reach, each pair of nodes has one working way for both directions", async () => {
   const gateways = [1, 2, 3].map((number) => meshNode(number, { gateway: { host: "vps", port: 51_820 } }));
   const ids = gateways.map(({ nodeId }) => nodeId);
   const reached = fc.array(fc.subarray(ids, { minLength: 1 }), { minLength: 3, maxLength: 3 });
@@ -76,7 +76,7 @@ test("whichever gateways the edge nodes reach, each pair of nodes has one workin
     for (const a of mesh.nodes)
       for (const b of mesh.nodes) expect(wayBetween(a, b)).toEqual(wayBetween(b, a).toReversed());
   };
-  fc.assert(fc.property(reached, fc.constantFrom(...ids), check), { seed: 1 });
+  await fc.assert(fc.property(reached, fc.constantFrom(...ids), check), { seed: 1 });
 });
 
 test("an edge node sends keep-alives to a gateway's public port, and the gateway has no address for it and sends none", () => {

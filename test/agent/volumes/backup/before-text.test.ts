@@ -1,7 +1,7 @@
 // Tests against a real shell that checking the commands of a `before` text does not change what the text does.
 
 import { spawnSync } from "node:child_process";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { findFailure, withCheckedCommands } from "#workers/agent/volumes/backup/before-text.ts";
 
@@ -27,11 +27,11 @@ function run(text: string) {
   return { stdout, status, ...findFailure(stderr) };
 }
 
-test("a checked text prints the same and ends with the same exit code as the user's text", () => {
+test("a checked text prints the same and ends with the same exit code as the user's text", async () => {
   const anyText = fc
     .tuple(fc.array(fc.tuple(anyCommand, fc.constantFrom(...SEPARATORS)), { maxLength: 5 }), anyCommand)
     .map(([parts, last]) => parts.flat().join("") + last);
-  fc.assert(
+  await fc.assert(
     fc.property(anyText, (text) => {
       const { stdout, status } = run(text);
       expect(run(withCheckedCommands(text).text)).toMatchObject({ stdout, status });
@@ -40,9 +40,9 @@ test("a checked text prints the same and ends with the same exit code as the use
   );
 });
 
-test("a checked text reports a failure exactly if one of its earlier commands has failed", () => {
+test("a checked text reports a failure exactly if one of its earlier commands has failed", async () => {
   const anyLines = fc.array(fc.oneof(anyEcho, fc.constant("false")), { minLength: 1, maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(anyLines, fc.constantFrom("\n", "; "), (lines, separator) => {
       const { text, mayHideFailures } = withCheckedCommands([...lines, "true"].join(separator));
       expect([mayHideFailures, run(text).failure !== undefined]).toEqual([false, lines.includes("false")]);

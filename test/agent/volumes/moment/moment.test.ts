@@ -1,7 +1,7 @@
 // Tests that a volume is held as it was at one moment, or that its change is found, with the real cp, tar and mount.
 // The tests need root. The pause of containers is tested on lab hosts.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { runToCompletion } from "#coordinator/agent-client/volume-operations.ts";
 import { createVolumeClient, type VolumeClientInput } from "#coordinator/volumes/clients/volume-client.ts";
@@ -143,12 +143,12 @@ test("in a folder with too many names for mounts, a busy file keeps its moment a
 
 test("files of any name are copied and mounted", async () => {
   const byte = fc.oneof(fc.integer({ min: 1, max: 255 }), fc.constantFrom(...Buffer.from(" \t\n\\#,0'\"*-")));
-  const names = fc.sample(
+  const names = await fc.sample(
     fc.array(
       byte.filter((code) => code !== 0x2f),
       { maxLength: 8 },
     ),
-    60,
+    { numRuns: 60 },
   );
   const words = names.map(
     (name, at) => `$'${name.map((code) => `\\x${code.toString(16).padStart(2, "0")}`).join("")}_${at}'`,

@@ -12,7 +12,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { hashBytes } from "#compose-disk/read-file.ts";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
@@ -72,7 +72,7 @@ test("each start leaves exactly the files of its version, also where files and f
         Object.entries(files).filter(([path]) => !Object.keys(files).some((other) => other.startsWith(`${path}/`))),
       ),
     );
-  const property = fc.asyncProperty(fc.array(trees, { minLength: 2, maxLength: 3 }), async (versions) => {
+  const property = fc.property(fc.array(trees, { minLength: 2, maxLength: 3 }), async (versions) => {
     const { start, read, check } = volumeWith(versions);
     for (const files of versions.toReversed()) {
       await start(files);

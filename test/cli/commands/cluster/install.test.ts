@@ -1,16 +1,16 @@
 // Tests the options of the coordinator's systemd service: they are written to its environment file unchanged, and a
 // reinstallation keeps them.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseServiceOptions, renderOptions, renderUnit } from "#cli/operations/install/unit.ts";
 import { mergeFlags } from "#cli/operations/install/up-flags.ts";
 
 const UNIT = renderUnit("/usr/local/bin/davit");
 
-test("a coordinator option written to /etc/default/davit is read back unchanged, or rejected if it has special characters", () => {
+test("a coordinator option written to /etc/default/davit is read back unchanged, or rejected if it has special characters", async () => {
   const value = fc.string({ unit: "grapheme" }).filter((text) => !text.startsWith("--"));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.dictionary(fc.constantFrom("--data-dir", "--acme-ca", "--acme-email"), value), (flags) => {
       const isPlain = Object.values(flags).every((text) => !/[\s\p{Cc}"'`\\$]/u.test(text));
       if (isPlain) expect(parseServiceOptions(UNIT, renderOptions(flags))).toEqual({ ...flags });

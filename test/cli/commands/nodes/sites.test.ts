@@ -1,6 +1,6 @@
 // Tests the commands that set gateways and the settings of edge nodes.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { chooseName } from "#cli/operations/nodes/add-edge.ts";
 import { formatBandwidth, parseBandwidth } from "#core/base/bandwidth.ts";
@@ -95,9 +95,9 @@ test("a gateway needs a new agent and WireGuard", async () => {
   expect((await run("node update n2 --gateway two.example.com")).text).toContain("--encryption off");
 });
 
-test("each bandwidth in whole kbit is parsed as it is printed, up to 1gbit", () => {
+test("each bandwidth in whole kbit is parsed as it is printed, up to 1gbit", async () => {
   const kilobits = fc.integer({ min: 1, max: 1_000_000 });
-  fc.assert(
+  await fc.assert(
     fc.property(kilobits, (count) => {
       expect(parseBandwidth(formatBandwidth(count * 1_000))).toBe(count * 1_000);
     }),

@@ -1,6 +1,6 @@
 // Tests which snapshots of the cluster's repository expire, and how a cluster notices that another one writes there.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   expiredSnapshots,
@@ -45,12 +45,12 @@ class Repository {
   }
 }
 
-test("retention always keeps the newest index and all that a kept index names, whatever the clocks and failures", () => {
+test("retention always keeps the newest index and all that a kept index names, whatever the clocks and failures", async () => {
   const run = fc.record({
     stepHours: fc.oneof(fc.constant(24), fc.integer({ min: -2_000, max: 2_000 })),
     outcome: fc.constantFrom("saved", "stack failed", "no index"),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(run, { maxLength: 40, size: "max" }), (runs) => {
       const repository = new Repository();
       let atMs = 20_000 * DAY_MS;

@@ -55,8 +55,8 @@ const anyStack: fc.Arbitrary<StackSpec> = fc
   );
 
 describe("stack deploy", () => {
-  test("a second deploy of the same stack changes nothing, regardless of earlier deploys", () => {
-    fc.assert(
+  test("a second deploy of the same stack changes nothing, regardless of earlier deploys", async () => {
+    await fc.assert(
       fc.property(fc.array(anyStack, { minLength: 1, maxLength: 5 }), (stacks) => {
         const state = initialState();
         for (const stack of stacks) run(state, deployStack(stack));
@@ -68,8 +68,8 @@ describe("stack deploy", () => {
     );
   });
 
-  test("a dry run lists exactly the events that the deploy emits, in order", () => {
-    fc.assert(
+  test("a dry run lists exactly the events that the deploy emits, in order", async () => {
+    await fc.assert(
       fc.property(fc.array(anyStack, { minLength: 1, maxLength: 5 }), (stacks) => {
         const state = initialState();
         for (const stack of stacks) {
@@ -85,8 +85,8 @@ describe("stack deploy", () => {
     );
   });
 
-  test("a deploy does not rewrite the records of services that it reports as unchanged", () => {
-    fc.assert(
+  test("a deploy does not rewrite the records of services that it reports as unchanged", async () => {
+    await fc.assert(
       fc.property(anyStack, anyStack, (first, second) => {
         const state = initialState();
         run(state, deployStack(first));

@@ -1,7 +1,7 @@
 // Tests per-replica volumes. Each replica keeps its own volume across updates, drains, lost nodes, and scaling down and
 // up again.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { taskAssignment } from "#core/assignments/assignments.ts";
 import type { Command } from "#core/commands/base/command.ts";
@@ -158,12 +158,12 @@ test("a deploy is rejected if it asks for per-replica volumes or replication on 
   expect(refusal(stack(1))).toContain("per_replica of a volume cannot change");
 });
 
-test("under random node and task events, a per-replica volume stays on its node and is used only by tasks with its replica number", () => {
+test("under random node and task events, a per-replica volume stays on its node and is used only by tasks with its replica number", async () => {
   const events = fc.array(
     anyEvent.filter(({ kind }) => kind !== "deploy" && kind !== "remove"),
     { minLength: 5, maxLength: 25 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(events, (happening) => {
       const story = new RandomScenario();
       const { model } = story;

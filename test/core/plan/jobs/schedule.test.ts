@@ -142,9 +142,9 @@ describe("job schedules", () => {
     expect(jobs.states("tick")).toEqual(["1 succeeded", "2 running"]);
   });
 
-  test("each scheduled run of a job is either started or counted as missed, exactly once, even when planning is interrupted", () => {
+  test("each scheduled run of a job is either started or counted as missed, exactly once, even when planning is interrupted", async () => {
     const pauses = fc.array(fc.integer({ min: 1, max: 400_000 }), { minLength: 1, maxLength: 30 });
-    fc.assert(
+    await fc.assert(
       fc.property(pauses, fc.constantFrom("allow", "replace"), (waits, overlap) => {
         const jobs = new Jobs();
         jobs.job("tick", { ...EACH_MINUTE, overlap, keptRuns: 100 });
