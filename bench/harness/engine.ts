@@ -145,6 +145,8 @@ export async function runMany(
   return {
     tookMs: performance.now() - started,
     containers,
-    clean: async () => void (await Promise.all(containers.map(({ engine, id }) => engine.remove(id)))),
+    clean: async () => {
+      await Promise.all(containers.map(({ engine, id }) => engine.remove(id)));
+    },
   };
 }

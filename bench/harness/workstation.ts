@@ -50,6 +50,8 @@ export async function openWorkstation(lab: Lab): Promise<Workstation> {
       });
       return performance.now() - startMs;
     },
-    [Symbol.asyncDispose]: async () => void (await lab.down()),
+    [Symbol.asyncDispose]: async () => {
+      await lab.down();
+    },
   };
 }

@@ -41,8 +41,7 @@ export function serveApi(options: ServeOptions): ApiServer {
   const app = createApi(backend, options);
   const listeners = new Map<string, Listener>();
   const serveSocket = (path: string, transport: Transport): void => {
-    const serve = (unix: string) =>
-      Bun.serve({ ...bunServeOptions(app, transport), unix } as Bun.Serve.Options<SocketHandlers>);
+    const serve = (unix: string) => Bun.serve({ ...bunServeOptions(app, transport), unix });
     if (!listeners.has(path)) listeners.set(path, listenOnSocket(path, serve));
   };
   if (socketPath !== undefined) serveSocket(socketPath, "socket");
@@ -58,7 +57,9 @@ export function serveApi(options: ServeOptions): ApiServer {
   return {
     port,
     listenWithTokenAuth: (path) => serveSocket(path, "tcp"),
-    stop: async () => void (await Promise.all([...listeners.values()].map((listener) => listener.stop()))),
+    stop: async () => {
+      await Promise.all([...listeners.values()].map((listener) => listener.stop()));
+    },
   };
 }
 

@@ -74,7 +74,9 @@ function createOutput(argv: readonly string[]): Output {
       pendingWrites.add(write);
       return write;
     },
-    waitForWrites: async () => void (await Promise.all(pendingWrites)),
+    waitForWrites: async () => {
+      await Promise.all(pendingWrites);
+    },
   };
 }
 

@@ -118,7 +118,10 @@ export async function openExec(
     },
     end,
     resize: (columns, lines) => send(EXEC_FRAME.resize, encodeJson({ cols: columns, rows: lines })),
-    setOutputPaused: (isPaused) => void (isPaused ? socket.pause() : socket.resume()),
+    setOutputPaused: (isPaused) => {
+      if (isPaused) socket.pause();
+      else socket.resume();
+    },
     started: frameHandler.started.promise,
     onOutput: (receive) => frameHandler.onOutput(receive),
     exited: frameHandler.exited,

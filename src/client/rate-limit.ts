@@ -13,7 +13,15 @@ export function withRateLimitWait(transport: Transport, { pause, onWait }: Failo
       waitingCount -= 1;
     };
     // Requests that wait together need one message.
-    return waitingForRateLimit({ sleep, onWait: (message) => void (waitingCount === 0 && onWait?.(message)) }, run);
+    return waitingForRateLimit(
+      {
+        sleep,
+        onWait: (message) => {
+          if (waitingCount === 0) onWait?.(message);
+        },
+      },
+      run,
+    );
   };
   return {
     json: (call) => send(call, () => transport.json(call)),

@@ -87,7 +87,9 @@ export function serveOwnServer(input: ServerInput, own: OwnServer): FunctionServ
       server.reload(handlers());
       return ownServer;
     },
-    stop: async (force?: boolean) => void (await Promise.all([server.stop(force), stop(force)])),
+    stop: async (force?: boolean) => {
+      await Promise.all([server.stop(force), stop(force)]);
+    },
   });
   for (const name of ["pendingRequests", "pendingWebSockets"] as const)
     Object.defineProperty(ownServer, name, { get: () => server.bunServer[name] });

@@ -82,8 +82,9 @@ export function createAgentCalls(client: AgentClient): AgentCalls {
   return {
     inspectImage: (node, json) => client.requestJson(node, "inspectImage", { json }, IMAGE_TIMEOUT_MS.inspect),
     checkLogin: (node, json) => client.requestJson(node, "checkLogin", { json }, IMAGE_TIMEOUT_MS.resolve),
-    evictImages: async (node) =>
-      void (await client.requestJson(node, "evictImages", { json: {} }, IMAGE_TIMEOUT_MS.evict)),
+    evictImages: async (node) => {
+      await client.requestJson(node, "evictImages", { json: {} }, IMAGE_TIMEOUT_MS.evict);
+    },
     resolveImage: (node, image) =>
       client.requestJson(node, "resolveImage", { json: { image } }, IMAGE_TIMEOUT_MS.resolve),
     logs: (node, taskId, query, onLine, signal) =>

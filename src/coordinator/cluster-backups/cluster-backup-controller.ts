@@ -156,7 +156,10 @@ export class ClusterBackupController extends Controller {
     fail: (reason: string) => Update,
   ): Job | undefined {
     const { queue, clock } = this.context;
-    if (kind === "fail" || !this.#mayWait(active, step)) return async () => void (await queue.commit(fail(reason)));
+    if (kind === "fail" || !this.#mayWait(active, step))
+      return async () => {
+        await queue.commit(fail(reason));
+      };
     if (!active.waitingSinceMs.has(step)) active.waitingSinceMs.set(step, clock.bootMs());
     active.activity = { step, message: `waiting: ${reason}` };
     return undefined;

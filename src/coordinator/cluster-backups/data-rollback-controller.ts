@@ -137,11 +137,13 @@ export class DataRollbackController extends Controller {
     const target = clusterTargetOf({ ...this.#input, state }, backup, node, name);
     const { run } = await client.open({ ...target, volumeId: stagingIdOf(item), ...(signal && { signal }) });
     try {
-      if (kind !== "host_folder")
-        return void (await run("restoreSnapshot", {
+      if (kind !== "host_folder") {
+        await run("restoreSnapshot", {
           volume: source,
           snapshot: { id: snapshot, atMs: backupAtMs, bytes },
-        }));
+        });
+        return;
+      }
       const obstacle = await client.clearIncomingFolder(node, source);
       if (obstacle !== undefined) throw new DavitError("conflict", `${obstacle}, so davit cannot set it aside`);
       if ((await run("restoreInPlace", { source: incomingFolderOf(source), snapshot, labels: {} })) === "occupied")
@@ -166,7 +168,8 @@ export class DataRollbackController extends Controller {
           action === "fetch"
             ? { state: "staged" as const }
             : { state: "swapped" as const, ...(await this.#swap(item)) };
-        return void (await queue.commit(recordItem(rollback, item, result)));
+        await queue.commit(recordItem(rollback, item, result));
+        return;
       } catch (error) {
         const [failure, state] = [reasonOf(error), kindOf(error) === "staged_data_missing" ? "pending" : item.state];
         await queue.commit(recordItem(rollback, item, { state, failure }));

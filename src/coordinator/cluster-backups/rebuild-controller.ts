@@ -59,7 +59,9 @@ export class RebuildController extends Controller {
     for (const item of open) {
       const key = itemKey(item);
       if (isSettledOtherwise(queue.state, item))
-        this.jobs.run(`${key} ends`, async () => void (await queue.commit(recordItem(item, { state: "restored" }))));
+        this.jobs.run(`${key} ends`, async () => {
+          await queue.commit(recordItem(item, { state: "restored" }));
+        });
       else if (item.state === "left_out") this.#lookFor(rebuild, item);
       else this.#start(rebuild, backup, item);
     }
@@ -96,10 +98,9 @@ export class RebuildController extends Controller {
     if (failure !== undefined || place.kind === "fail") {
       const reason = failure ?? (place.kind === "fail" ? place.reason : "");
       if (reason !== item.reason)
-        this.jobs.run(
-          `${itemKey(item)} waits`,
-          async () => void (await queue.commit(recordItem(item, { state: "pending", reason }))),
-        );
+        this.jobs.run(`${itemKey(item)} waits`, async () => {
+          await queue.commit(recordItem(item, { state: "pending", reason }));
+        });
     } else if (place.kind === "proceed") {
       const busy = [...this.#running.values()].filter(({ node }) => node.id === place.node.id);
       // A repeated command has cleared the reason, and need not wait for the end of the backoff.

@@ -44,7 +44,9 @@ export async function cleanHost(
       shell: await links.openShell(removedNode),
       mode: "keep-volumes",
       nowMs: () => clock.bootMs(),
-      report: ({ state, message }) => void (state === "done" && messages.push(message)),
+      report: ({ state, message }) => {
+        if (state === "done") messages.push(message);
+      },
     });
     return { kind: "cleaned", message: messages.join("; ") };
   } catch (error) {

@@ -220,7 +220,9 @@ export class VolumeBackupController extends Controller {
       if (reason === undefined)
         this.jobs.run(id, () => this.#input.slots.during(slots, () => this.#attemptRun(id, run, readiness)));
       else if (run.message !== reason)
-        this.jobs.run(`${id} waits`, async () => void (await queue.commit(recordWaitReason(id, run.id, reason))));
+        this.jobs.run(`${id} waits`, async () => {
+          await queue.commit(recordWaitReason(id, run.id, reason));
+        });
     }
   }
 

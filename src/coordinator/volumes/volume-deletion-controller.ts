@@ -119,12 +119,17 @@ export class VolumeDeletionController extends Controller {
     const { nodeId, isKnownToHaveData, requiresClusterOwnership, wasHostAway, wasMountedByUser } = target;
     try {
       const stored = (wasHostAway ?? wasMountedByUser) === true ? (await this.#list(nodeId))?.get(volume) : undefined;
-      if (wasHostAway === true && stored !== undefined && mayBeNewVolume(queue.state, stored))
-        return void (await queue.commit(keepNewVolume(volume, nodeId)));
+      if (wasHostAway === true && stored !== undefined && mayBeNewVolume(queue.state, stored)) {
+        await queue.commit(keepNewVolume(volume, nodeId));
+        return;
+      }
       const nodesWithoutData = await this.#nodesThatLostCurrentData(volume, target, stored);
       if (nodesWithoutData.length > 0) return await this.#keepLastCopy(volume, nodeId, nodesWithoutData);
       const change = stored && (await this.#changeSinceRequest(volume, target));
-      if (change !== undefined) return void (await queue.commit(keepData(volume, nodeId, change, "given_up")));
+      if (change !== undefined) {
+        await queue.commit(keepData(volume, nodeId, change, "given_up"));
+        return;
+      }
       const isStillWanted = queue.state.volumeDeletion.get(volume)?.targets.some((other) => other.nodeId === nodeId);
       if (isStillWanted !== true || deletionBlocker(worldOf(queue.state), volume, target) !== undefined)
         return undefined;
@@ -138,8 +143,10 @@ export class VolumeDeletionController extends Controller {
     } catch (error) {
       const reason = reasonOf(error);
       const isMountedByUser = error instanceof DavitError && error.code === "conflict";
-      if (isMountedByUser && pinOfCurrentData(queue.state, volume, nodeId) !== undefined)
-        return void (await queue.commit(keepData(volume, nodeId, reason)));
+      if (isMountedByUser && pinOfCurrentData(queue.state, volume, nodeId) !== undefined) {
+        await queue.commit(keepData(volume, nodeId, reason));
+        return;
+      }
       if (isMountedByUser) await queue.commit(recordMountedByUser(volume, nodeId, clock.nowMs()));
       log.warn("cannot delete the data of a removed volume yet", { volume, nodeId, reason });
       await queue.commit(recordDeletionFailure(volume, nodeId, reason));

@@ -73,10 +73,9 @@ export class VolumeReplicaController extends Controller {
     const { queue, clock } = this.context;
     // This job has the same job key as the replica's sync, so it runs only after all writes to the staging volumes.
     if (isAbandonedFirstCopy(replica))
-      return this.jobs.run(
-        replica.id,
-        async () => void (await queue.commit(endFirstCopyAndKeepData(replica.id, clock.nowMs()))),
-      );
+      return this.jobs.run(replica.id, async () => {
+        await queue.commit(endFirstCopyAndKeepData(replica.id, clock.nowMs()));
+      });
     if (shouldAutoPromote(world, replica, clock.nowMs()))
       return this.jobs.run(`promote ${replica.id}`, () => this.#autoPromote(replica));
     const action = nextReplicaAction(world, replica, clock.nowMs());

@@ -222,8 +222,10 @@ export class VolumeTransferController extends Controller {
     const source = from !== undefined && presence.get(from) === "ready" ? state.node.get(from) : undefined;
     const isOnSource = (volume: Volume): boolean =>
       source !== undefined && hasData(state, volume, source) && !isDataMissing(pinOf(state, volume.id));
-    if (from === undefined || node === undefined || volumes.every(isOnSource))
-      return void (await queue.commit(cancelTransfer(id, reason)));
+    if (from === undefined || node === undefined || volumes.every(isOnSource)) {
+      await queue.commit(cancelTransfer(id, reason));
+      return;
+    }
     const names =
       presence.get(to) === "ready"
         ? await keepUnfinishedMove(this.#input.store, move, node, volumes).catch(() => undefined)

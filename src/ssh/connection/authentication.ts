@@ -45,7 +45,9 @@ class Authentication {
   readonly handler: AuthHandlerMiddleware = (methodsLeft, _partial, tryMethod) => {
     // Passing `false` makes ssh2 fail with an authentication error. Its type definitions omit this value.
     void withoutLoginTimeout(this.#client, this.#timeoutMs, () => this.#nextMethod(methodsLeft))
-      .catch((error: unknown) => void (error instanceof DavitError && (this.#cause = error)))
+      .catch((error: unknown) => {
+        if (error instanceof DavitError) this.#cause = error;
+      })
       .then((method) => tryMethod(method ?? (false as never)))
       // ssh2 throws if the connection has ended meanwhile, which it has reported.
       .catch(() => undefined);

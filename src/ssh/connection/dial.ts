@@ -76,11 +76,15 @@ export function execGreeted(connection: Connection, command: string, greeting: s
   return new Promise((resolve, reject) => {
     execStream(connection, command, command, (channel) => {
       // An older davit quotes the greeting in its complaint about unknown arguments, but not at the end of a line.
-      channel.stderr.on("data", (text: Buffer) => void (text.includes(`${greeting}\n`) && resolve(channel)));
+      channel.stderr.on("data", (text: Buffer) => {
+        if (text.includes(`${greeting}\n`)) resolve(channel);
+      });
       channel.once("error", reject);
       channel.once("close", () => reject(new Error(`the key's command is not ${command}`)));
       // A channel does not close while it has unread output.
-      channel.once("exit", (code: number | null) => void (code === 0 && channel.resume()));
+      channel.once("exit", (code: number | null) => {
+        if (code === 0) channel.resume();
+      });
     }).catch(reject);
   });
 }

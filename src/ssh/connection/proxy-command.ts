@@ -28,7 +28,9 @@ export function openProxyCommand(
     destroy: (error, done) => (hangUp(), done(error)),
   });
   for (const side of [stream, child.stdin]) side.on("error", () => undefined);
-  child.stdout.on("data", (bytes: Buffer) => void (stream.push(bytes) || child.stdout.pause()));
+  child.stdout.on("data", (bytes: Buffer) => {
+    if (!stream.push(bytes)) child.stdout.pause();
+  });
   child.stdout.once("end", () => stream.push(null));
   let messages = "";
   child.stderr.on("data", (text: Buffer) => {

@@ -16,7 +16,9 @@ export function wrapChannel(channel: Duplex, send: typeof writeTo = writeTo): Du
     final: (done) => (channel.end(), done()),
     destroy: (error, done) => (channel.resume().destroy(), done(error)),
   });
-  channel.on("data", (bytes: Uint8Array) => void (stream.destroyed || stream.push(bytes) || channel.pause()));
+  channel.on("data", (bytes: Uint8Array) => {
+    if (!stream.destroyed && !stream.push(bytes)) channel.pause();
+  });
   channel.on("end", () => stream.push(null));
   channel.on("error", (error) => stream.destroy(error));
   // The reader still gets the data that has arrived.

@@ -108,7 +108,12 @@ export class ConnectionPool {
       const { promise: closed, resolve } = Promise.withResolvers<string>();
       entry.holders.add(resolve);
       clearTimeout(entry.idleTimer);
-      return { closed, release: () => void (entry.holders.delete(resolve) && this.#closeIfUnused(entry)) };
+      return {
+        closed,
+        release: () => {
+          if (entry.holders.delete(resolve)) this.#closeIfUnused(entry);
+        },
+      };
     };
     const retire = (): void => {
       entry.isRetired = true;

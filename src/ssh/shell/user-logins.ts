@@ -82,7 +82,9 @@ class UserLogins {
   }
 
   #open(name: string, hop: Hop, jumpConnections: readonly Connection[]): Promise<Connection> {
-    const forget = (): void => void (this.#connections.get(name) === opening && this.#connections.delete(name));
+    const forget = (): void => {
+      if (this.#connections.get(name) === opening) this.#connections.delete(name);
+    };
     const opening: Promise<Connection> = connect([hop], {
       dialPolicy: this.#dialPolicy,
       keepAlive: TRANSFER_KEEP_ALIVE,

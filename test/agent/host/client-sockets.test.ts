@@ -68,7 +68,10 @@ test("a request without an answer is found in the output of ss", async () => {
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
   const client = connect({ host: "127.0.0.1", port, localAddress: "127.0.0.2" });
-  onTestFinished(() => void [client.destroy(), server.close()]);
+  onTestFinished(() => {
+    client.destroy();
+    server.close();
+  });
   client.write("GET");
   await once((await once(server, "connection"))[0], "data");
   expect(parseUsedConnections(execFileSync("ss", ["-Htnia", `sport = :${port}`], { encoding: "utf8" }))).toBe(1);

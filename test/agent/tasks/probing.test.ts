@@ -40,7 +40,9 @@ function watch(health: Partial<HealthSpec> = {}, isUp = false): Watched {
       return { ok: watched.isUp, output: watched.isUp ? "" : "connection refused" };
     },
   };
-  const prober = new Prober(runner, { listens: () => true }, clock, () => void watched.verdicts++);
+  const prober = new Prober(runner, { listens: () => true }, clock, () => {
+    watched.verdicts++;
+  });
   const watched: Watched = { clock, prober, at: [], verdicts: 0, isUp };
   prober.sync([target]);
   return watched;

@@ -31,7 +31,13 @@ function setUp() {
 test("a controller runs only after it is started and until it is stopped", async () => {
   const { clock, context } = setUp();
   let runs = 0;
-  const controller = new Example(context, () => void runs++, { wakeOn: "any change" });
+  const controller = new Example(
+    context,
+    () => {
+      runs++;
+    },
+    { wakeOn: "any change" },
+  );
   const change = async (): Promise<unknown> => {
     context.notify();
     controller.wake();
@@ -72,7 +78,9 @@ test("when a controller's job throws, it is retried after a delay that doubles u
       triesAtS.push((clock.bootMs() - startMs) / 1_000);
       throw new Error("no answer");
     });
-    jobs.run("other", async () => void (await clock.sleep(10_000).then(() => otherRuns++)));
+    jobs.run("other", async () => {
+      await clock.sleep(10_000).then(() => otherRuns++);
+    });
     return undefined;
   });
   controller.start();

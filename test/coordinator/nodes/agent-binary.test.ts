@@ -35,7 +35,8 @@ test("the agent binary is compressed only once, even for concurrent joins and af
   const binary = await binaryFor("x64");
   expect(binary.sha256).toBe(createHash("sha256").update(VERSION_1).digest("hex"));
   expect(files(), "nothing is packed for a host that has it").toEqual([]);
-  const [first, second] = await Promise.all([binary.compress(), (await binaryFor("x64")).compress()]);
+  const again = await binaryFor("x64");
+  const [first, second] = await Promise.all([binary.compress(), again.compress()]);
   expect(unpack(first).equals(VERSION_1)).toBe(true);
   expect(second).toBe(first);
   const [name = ""] = files();

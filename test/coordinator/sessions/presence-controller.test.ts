@@ -29,7 +29,9 @@ describe("node presence", () => {
       onFatalError: (error) => expect.fail(error.message),
     });
     let changes = 0;
-    const onChange = (): void => void changes++;
+    const onChange = (): void => {
+      changes++;
+    };
     const context = { ...controllerContext(clock), queue };
     const loop = new PresenceController(context, {
       probeViaPeers: async () => false,

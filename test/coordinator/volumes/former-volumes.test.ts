@@ -63,7 +63,9 @@ test("the update that ends the hold does not replace the backup's ended task by 
   await cluster.wait();
   cluster.shop.run(deploymentWith("other"));
   const created: string[] = [];
-  world.planUntilIdle((step) => void (step.kind === "create" && created.push(...step.task.volumes)));
+  world.planUntilIdle((step) => {
+    if (step.kind === "create") created.push(...step.task.volumes);
+  });
   expect(created).toEqual(["other"]);
 });
 

@@ -46,7 +46,11 @@ async function startWriter(project: Project, volume: string): Promise<AsyncDispo
     if (mount === undefined || (await exec(container.id, "test", "-d", mount.Destination)).exitCode !== 0) continue;
     const file = `${mount.Destination}/.writes`;
     await exec("-d", container.id, "sh", "-c", KEEP_WRITING, file);
-    return { [Symbol.asyncDispose]: async () => void (await exec(container.id, "rm", `${file}.on`)) };
+    return {
+      [Symbol.asyncDispose]: async () => {
+        await exec(container.id, "rm", `${file}.on`);
+      },
+    };
   }
   return undefined;
 }

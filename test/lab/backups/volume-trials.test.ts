@@ -159,7 +159,9 @@ test(
     // The hosts share this machine's memory, so n2 is only told that it has little.
     await lab.on("n2", "sed 's/^MemAvailable.*/MemAvailable: 120000 kB/' /proc/meminfo > /run/meminfo");
     await lab.on("n2", "mount --bind /run/meminfo /proc/meminfo");
-    onTestFinished(async () => void (await lab.on("n2", "umount /proc/meminfo")));
+    onTestFinished(async () => {
+      await lab.on("n2", "umount /proc/meminfo");
+    });
     expect(await verify("site_data")).toMatch(/files restored; .* too little free memory/);
   },
   TEST_MS,

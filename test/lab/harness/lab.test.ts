@@ -107,7 +107,9 @@ async function createOutside(): Promise<readonly string[]> {
   const [near, far] = [1, 2].map((last) => lab.gateway.replace(/^\d+\.\d+(\.\d+\.)1$/, `198.18$1${last}`));
   const ip = (words: string) => runOrThrow(["ip", ...words.split(" ")]);
   await ip(`netns add ${name}`);
-  onTestFinished(async () => void (await ip(`netns del ${name}`)));
+  onTestFinished(async () => {
+    await ip(`netns del ${name}`);
+  });
   await ip(`link add ${name} up type veth peer eth0 netns ${name}`);
   await ip(`addr add ${near}/30 dev ${name}`);
   await ip(`-n ${name} addr add ${far}/30 dev eth0`);

@@ -139,6 +139,8 @@ export function pairClusterOf(lab: Lab, nodes: readonly string[], token: string)
       await member("n1").untilConnected();
       return await until("the pair is complete", isSettled);
     },
-    down: async () => void (await lab.down()),
+    down: async () => {
+      await lab.down();
+    },
   };
 }

@@ -104,7 +104,9 @@ test("an invited user reaches the dashboard through the ingress, stays logged in
   const { coordinator } = cluster;
   const host = "davit.test";
   await coordinator.must(["dashboard", "enable", host]);
-  onTestFinished(async () => void (await coordinator.must(["dashboard", "disable"])));
+  onTestFinished(async () => {
+    await coordinator.must(["dashboard", "disable"]);
+  });
   const invitation = await coordinator.must(["dashboard", "invite", "ann", "--role", "deployer", "--stack", "shop"]);
   const { page, faults } = await visit(browser, invitation.trim());
   await page.getByRole("button", { name: "Log in" }).click();

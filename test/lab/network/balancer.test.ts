@@ -180,7 +180,9 @@ test("the check stays 200 without a coordinator, without an agent, and without t
   await coordinator.start();
   await untilRecovered("n2");
   await lab.cut("n2", "n3");
-  onTestFinished(async () => void (await lab.heal()));
+  onTestFinished(async () => {
+    await lab.heal();
+  });
   await waitUntil("the nodes miss each other", WAIT_MS, async () => {
     expect([await healthOf("n2"), await healthOf("n3")]).toEqual(["200", "200"]);
     const nodes = await coordinator.get<readonly NodeView[]>("/v1/nodes");

@@ -134,7 +134,10 @@ describe.each(PROGRAMS ?? ["n1", "n2"])("the HAProxy of %s", (name) => {
       const { proxy } = await start([{ port: (task.address() as AddressInfo).port }]);
       await proxy.setGap(true);
       const session = connectHttp2(`http://${PROXY_ADDRESS}`);
-      onTestFinished(() => void [session.destroy(), task.close()]);
+      onTestFinished(() => {
+        session.destroy();
+        task.close();
+      });
       const body = Buffer.from(Uint32Array.from({ length: 2_000_000 }, (_, at) => at).buffer);
       const upload = text(session.request({ ":authority": "a.test", ":method": "POST" }).end(body));
       await proxy.untilHeld(1);
@@ -334,7 +337,11 @@ describe.each(PROGRAMS ?? ["n1", "n2"])("the HAProxy of %s", (name) => {
     const { proxy, routeWith } = await start([{}, grpc]);
     const open = () => [connect(80, PROXY_ADDRESS), connectHttp2(`http://${PROXY_ADDRESS}`)] as const;
     let [socket, session] = open();
-    onTestFinished(() => void [socket.destroy(), session.destroy(), task.close()]);
+    onTestFinished(() => {
+      socket.destroy();
+      session.destroy();
+      task.close();
+    });
     const statuses = async () => {
       socket.write("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n");
       const first = String(await once(socket, "data")).slice(9, 12);

@@ -43,7 +43,9 @@ async function stopInitAt(text: string, how: "interrupt" | "kill" | "disconnect"
   const stop = new AbortController();
   if (how === "disconnect")
     stop.signal.addEventListener("abort", () => void lab.shell("n1", "loginctl kill-user admin"));
-  const onOutput = (output: string): void => void (output.includes(text) && stop.abort());
+  const onOutput = (output: string): void => {
+    if (output.includes(text)) stop.abort();
+  };
   const { exitCode, stderr } = await laptop.davit(["init", ...logins, ...AGREED, "--verbose"], {
     [how]: stop.signal,
     onOutput,

@@ -203,7 +203,9 @@ test("a rebuild that is killed at each step continues, and overwrites no file of
   expect((await runAndKill(command, /dump/, ["restic"])).exitCode).not.toBe(0);
   for (const line of [/Backup of/, /settings and secrets of the backup/, /checking the network/]) {
     const kill = new AbortController();
-    const onOutput = (text: string): void => void (line.test(text) && kill.abort());
+    const onOutput = (text: string): void => {
+      if (line.test(text)) kill.abort();
+    };
     const env = { DAVIT_RECOVERY_KEY: owner.recoveryKey };
     const { stdout, stderr } = await owner.laptop.davit(command, { env, onOutput, kill: kill.signal });
     expect(kill.signal.aborted, `${line}\n${stdout}${stderr}`).toBe(true);

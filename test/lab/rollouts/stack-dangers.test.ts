@@ -83,7 +83,9 @@ test("staging cannot lose its db to production's on a shared network unasked", a
   const [prod, staging] = ["prod", "staging"].map((name) => open(name, { app, db: redis(1, { networks }) }, shared));
   if (prod === undefined || staging === undefined) expect.fail();
   for (const stack of [prod, staging]) await stack.must(DEPLOY);
-  onTestFinished(async () => void (await prod.must("davit stack rm staging prod")));
+  onTestFinished(async () => {
+    await prod.must("davit stack rm staging prod");
+  });
   const strayWrites = () => prod.must("davit exec db redis-cli get staging");
   expect(await staging.folder.run("davit down db")).toMatchObject({ exitCode: 4 });
   staging.write({ app, cache: redis(1, { networks: { default: { aliases: ["db"] } } }) });
@@ -118,7 +120,9 @@ test("a stale checkout does not undo a newer deployment", async () => {
 
 test("a database's port stays closed on a host with a public address", async () => {
   await lab.on("n2", "ip address add 198.51.100.7/32 dev lo");
-  onTestFinished(async () => void (await lab.on("n2", "ip address del 198.51.100.7/32 dev lo")));
+  onTestFinished(async () => {
+    await lab.on("n2", "ip address del 198.51.100.7/32 dev lo");
+  });
   const { must, write, expectDanger, folder } = open("ports", { db: redis(1, { ports: ["6379:6379"] }) });
   await waitUntil("n2 has reported", 120_000, async () => (await must(`${DEPLOY} --dry-run`)).includes("danger"));
   const ping = async () => (await folder.run(`timeout 5 redis-cli -h ${lab.ip("n2")} ping`)).stdout.trim();

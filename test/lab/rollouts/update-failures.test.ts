@@ -217,7 +217,9 @@ test("a host whose measured memory is full stops the old task first", async () =
     "n1",
     "sed 's/^MemAvailable.*/MemAvailable: 9000 kB/' /proc/meminfo > /run/meminfo && mount --bind /run/meminfo /proc/meminfo",
   );
-  onTestFinished(async () => void (await cluster.lab.on("n1", "umount -l /proc/meminfo")));
+  onTestFinished(async () => {
+    await cluster.lab.on("n1", "umount -l /proc/meminfo");
+  });
   await waitUntil("the node has reported it", 60_000, async () =>
     (await site.use("v1", ON_N1).must("davit deploy --dry-run")).includes("too little memory"),
   );

@@ -242,7 +242,9 @@ test("`davit run` pipes data into a service's volume, `cp` reads it, and a kille
   const kill = new AbortController();
   await coordinator.cli(["run", "console_db", "sh", "-c", "echo started; sleep 600"], {
     kill: kill.signal,
-    onOutput: (text) => void (text.includes("started") && kill.abort()),
+    onOutput: (text) => {
+      if (text.includes("started")) kill.abort();
+    },
   });
   await waitUntil("only the service's container is left", 60_000, async () => {
     const lists = await Promise.all(cluster.nodes.map((node) => lab.containers(node, "davit.stack=console", true)));

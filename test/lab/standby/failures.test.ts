@@ -75,7 +75,9 @@ describe("the primary fails", () => {
     const { outageMs, before, after } = await runFault(cluster, {
       name: `the primary ${name}`,
       hits: ({ primary }) => (hitsTasks ? [primary] : []),
-      run: async ({ primary, standby }) => void (await cause(primary).then(() => untilPrimary(standby))),
+      run: async ({ primary, standby }) => {
+        await cause(primary).then(() => untilPrimary(standby));
+      },
       undo: ({ primary }) => undo(primary),
     });
     expect(after.primary).toBe(before.standby);
@@ -100,7 +102,9 @@ describe("the primary continues", () => {
     {
       name: "the standby's host loses power",
       hits: ({ standby }) => [standby],
-      run: async (roles) => void (await lab.crash(roles.standby).then(() => untilAlone(roles))),
+      run: async (roles) => {
+        await lab.crash(roles.standby).then(() => untilAlone(roles));
+      },
     },
     {
       name: "the link between the members is cut",

@@ -21,7 +21,9 @@ test.each(KILLS)(
     const { before, after } = await runFault(cluster, {
       name: `kill ${kill}`,
       hits: ({ primary }) => [primary],
-      run: async ({ primary }) => void (await lab.crash(primary)),
+      run: async ({ primary }) => {
+        await lab.crash(primary);
+      },
     });
     expect(after.primary).toBe(before.standby);
   },

@@ -48,12 +48,16 @@ test("with two machines, the cluster continues without user action when the stan
   await runFault(cluster, {
     name: "two machines, the standby dies",
     hits: ({ standby }) => [standby],
-    run: async ({ standby }) => void (await lab.crash(standby)),
+    run: async ({ standby }) => {
+      await lab.crash(standby);
+    },
   });
   const { before, after } = await runFault(cluster, {
     name: "two machines, the primary's host shuts down",
     hits: ({ primary }) => [primary],
-    run: async ({ primary }) => void (await lab.stop(primary)),
+    run: async ({ primary }) => {
+      await lab.stop(primary);
+    },
   });
   expect(after.primary).toBe(before.standby);
 });

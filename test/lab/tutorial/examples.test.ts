@@ -60,7 +60,9 @@ test.each([
   const composeFile = readComposeFile(page);
   if (composeFile !== undefined) {
     writeFileSync(join(cwd, "compose.yaml"), composeFile);
-    onTestFinished(async () => void (await laptop.must(["stack", "rm", "shop", "--volumes"])));
+    onTestFinished(async () => {
+      await laptop.must(["stack", "rm", "shop", "--volumes"]);
+    });
   }
   const env = { SSH_AUTH_SOCK: agentSocket, PATH: `${home}/bin:/usr/bin:/bin`, DB_PASSWORD: "for-the-database" };
   const examples = readExamples(page);

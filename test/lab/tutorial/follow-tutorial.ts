@@ -33,7 +33,9 @@ async function startRegistry(lab: Lab): Promise<void> {
 
 /** Returns all that the terminal has shown. */
 export async function followTutorial(lab: Lab, hosts: Hosts): Promise<string> {
-  onTestFinished(async () => void (await lab.down()));
+  onTestFinished(async () => {
+    await lab.down();
+  });
   await startRegistry(lab);
   const addresses = await hosts.start();
   const mirror = JSON.stringify({ "registry-mirrors": [`https://${lab.registry}`] });

@@ -85,7 +85,9 @@ test("a script waits at most about a minute for a silent repository, and then de
   const site = await start("silent");
   site.application.writeProject(site, 2);
   await lab.cut("nas", "all");
-  onTestFinished(async () => void (await lab.heal()));
+  onTestFinished(async () => {
+    await lab.heal();
+  });
   const startedMs = performance.now();
   const { exitCode, output } = await site.type("davit deploy --detach");
   const tookMs = performance.now() - startedMs;
@@ -99,7 +101,9 @@ test("a script waits at most about a minute for a silent repository, and then de
 
 test("an undo is refused while a node with data is away, and works when it is back", async () => {
   const site = await start("away", notes({ hasFiles: true }));
-  onTestFinished(async () => void (await lab.heal()));
+  onTestFinished(async () => {
+    await lab.heal();
+  });
   await site.expectUndo(async () => {
     await site.updateWithBackup();
     await lab.cut("n2", "all");

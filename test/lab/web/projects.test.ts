@@ -164,7 +164,9 @@ test.each(PROJECTS)(
   "the project $name is deployed without a warning, and answers through the ingress",
   async (project) => {
     const { name, folder = name, flags = [] } = project;
-    onTestFinished(async () => void (await davit(".", "function", "rm", name, "--detach")));
+    onTestFinished(async () => {
+      await davit(".", "function", "rm", name, "--detach");
+    });
     expect.soft(await deploy(name, folder, "--env", "API_KEY=k1", ...flags)).not.toContain("warning:");
     await expectToWork(await throughIngress(name), project);
   },

@@ -121,7 +121,9 @@ function monitoring(
     controllers,
     hostName: "manager",
     canCommit: () => true,
-    send: async (_channel, message) => void (message !== undefined && count("notification sent")),
+    send: async (_channel, message) => {
+      if (message !== undefined) count("notification sent");
+    },
   });
   const backend: ViewDependencies["backend"] = {
     world: () => context.worldOf(context.queue.state),

@@ -66,7 +66,10 @@ export class AdviceFollower {
     for (const [, verb, name, node, deadNode] of hint.matchAll(COMMAND)) {
       // The second copy is the best way out, so the user takes no other while davit names it, unless its host is gone.
       if (verb === "promote" && this.#isReplicaHostGone(name)) continue;
-      if (verb === "promote") return void (await this.#run(verb, name, undefined));
+      if (verb === "promote") {
+        await this.#run(verb, name, undefined);
+        return;
+      }
       const named = node ?? deadNode;
       for (const host of named === "NODE" ? nodes : [nodes.find((one) => one.name === named)]) {
         // A restore of the coordinator undoes commands, so they count anew after it.

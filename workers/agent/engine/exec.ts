@@ -81,7 +81,10 @@ export function socketControls(socket: Duplex): Pick<ExecSession, "write" | "end
   return {
     write: (bytes, onWritten) => void socket.write(bytes, () => onWritten?.()),
     end: () => void socket.end(),
-    setOutputPaused: (isPaused) => void (isPaused ? socket.pause() : socket.resume()),
+    setOutputPaused: (isPaused) => {
+      if (isPaused) socket.pause();
+      else socket.resume();
+    },
   };
 }
 

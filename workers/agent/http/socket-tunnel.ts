@@ -23,7 +23,9 @@ export class SocketTunnel {
     this.#closeCurrentTunnel();
     rmSync(this.#socketPath, { force: true });
     const server = createServer().listen(this.#socketPath);
-    const closeServer = (): void => void (server.listening && server.close());
+    const closeServer = (): void => {
+      if (server.listening) server.close();
+    };
     try {
       await once(server, "listening");
       grantGroupAccess(this.#socketPath, groupId);

@@ -167,6 +167,8 @@ export class AgentSession implements OpenSession {
 
   async #handleFrame(frame: Exclude<CoordinatorFrame, LeaseRenewal>): Promise<void> {
     if (this.#isClosed) return;
+    // A newer coordinator may send a type that this agent does not know.
+    const type: unknown = frame.type;
     switch (frame.type) {
       case "open":
         return this.#open(frame);
@@ -192,7 +194,7 @@ export class AgentSession implements OpenSession {
       case "refuse":
         return this.close(`the coordinator refused: ${frame.message}`);
       default:
-        this.#shared.log.warn("unknown frame ignored", { frame: String((frame as { readonly type: unknown }).type) });
+        this.#shared.log.warn("unknown frame ignored", { frame: String(type) });
     }
   }
 

@@ -103,7 +103,9 @@ class DeferredStream extends Duplex {
     if (this.destroyed) return void target.destroy();
     this.#target = target;
     this.push(encodeExecFrame(EXEC_FRAME.started, new Uint8Array()));
-    target.on("data", (chunk: Buffer) => void (this.push(chunk) || target.pause()));
+    target.on("data", (chunk: Buffer) => {
+      if (!this.push(chunk)) target.pause();
+    });
     target.on("end", () => this.push(null));
     target.on("close", () => this.push(null));
     target.on("error", (error) => this.destroy(error));

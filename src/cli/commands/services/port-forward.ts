@@ -113,7 +113,9 @@ async function forward(context: CliContext, socket: Socket, streamPromise: Promi
     if (socket.destroyed) return stream.close();
     socket.on("close", () => stream.close());
     socket.on("drain", () => stream.setOutputPaused(false));
-    stream.onOutput((_name, bytes) => void (socket.write(bytes) || stream.setOutputPaused(true)));
+    stream.onOutput((_name, bytes) => {
+      if (!socket.write(bytes)) stream.setOutputPaused(true);
+    });
     stream
       .writeAll(socket.iterator({ destroyOnReturn: false }) as AsyncIterable<Uint8Array>)
       .catch(() => socket.destroy());

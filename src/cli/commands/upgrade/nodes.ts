@@ -65,15 +65,21 @@ export class NodeUpgrader {
     const onProgress = (progress: Parameters<JoinProgressPrinter["printStep"]>[1]): void =>
       this.#printer.printStep(node.name, progress);
     try {
-      if (method === "background")
-        return void (await client.upgradeNode(node.name, { inBackground: true }, onProgress));
-      if (method === "agent") return void (await client.upgradeNode(node.name, versionOption, onProgress));
+      if (method === "background") {
+        await client.upgradeNode(node.name, { inBackground: true }, onProgress);
+        return;
+      }
+      if (method === "agent") {
+        await client.upgradeNode(node.name, versionOption, onProgress);
+        return;
+      }
       let { request, lockedKeys } = await this.#resolveLogin(client, node);
       for (;;) {
         try {
-          return void (await this.#keys.use(request, (login) =>
+          await this.#keys.use(request, (login) =>
             client.upgradeNode(node.name, { ...versionOption, login: loginOf(login) }, onProgress),
-          ));
+          );
+          return;
         } catch (error) {
           const retryRequest = await this.#prompts.promptForRetry(request, lockedKeys, error);
           if (retryRequest === undefined) throw error;

@@ -301,7 +301,8 @@ async function abandonData(
       this,
       `every suitable node has a copy of ${name}, so an empty volume takes the place of the copy on ${replacedCopyNode}. davit keeps that copy, and davit volume use brings it back`,
     );
-    return void (await waitForTransfer(this, volume, { detach: false }));
+    await waitForTransfer(this, volume, { detach: false });
+    return;
   }
   if (
     node !== undefined &&

@@ -344,8 +344,10 @@ async function applyRetention(
   { heldUntilMs, recent }: ExemptBackups,
 ): Promise<void> {
   if (Object.values(keep).every((count) => count === 0)) return;
-  if (target.hasOldAgent === true && heldUntilMs === -Infinity)
-    return void (await run("forgetSnapshots", { keep: withRecentDays(keep) }));
+  if (target.hasOldAgent === true && heldUntilMs === -Infinity) {
+    await run("forgetSnapshots", { keep: withRecentDays(keep) });
+    return;
+  }
   const expired = await run("listExpiredSnapshots", { keep });
   // A snapshot gets another ID when it is tagged, but keeps its time.
   const recentTimes = new Set(recent.map(({ atMs }) => atMs));

@@ -87,8 +87,9 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     await operations.call(node, "discardStaging", { staging });
     return true;
   };
-  const discardStaging = async (node: Node, volume: Volume): Promise<void> =>
-    void (await removeStaging(node, volumeAndStagingNames(volume).staging).catch(() => undefined));
+  const discardStaging = async (node: Node, volume: Volume): Promise<void> => {
+    await removeStaging(node, volumeAndStagingNames(volume).staging).catch(() => undefined);
+  };
   return {
     sizes: (node, names) => volumeSizes(shell(node), names),
     findContinued: (oldNode, currentNode, names) =>
@@ -115,8 +116,9 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     checkMove: (from, to, volumes, hasData) => checkMove(input, from, to, volumes, hasData),
     recordedSnapshots: (node, { name }) => operations.call(node, "listRecordedSnapshots", { volume: name }),
     // An older agent lacks this check, and can still use its old data.
-    checkOldData: async (node, volume, replaced) =>
-      void (await operations.call(node, "checkOldData", { volume, replaced }).catch(ignoreNotFound)),
+    checkOldData: async (node, volume, replaced) => {
+      await operations.call(node, "checkOldData", { volume, replaced }).catch(ignoreNotFound);
+    },
     listFiles: (node, volume) => listFiles(input, node, volume),
     fingerprint: (node, volume) => operations.call(node, "fingerprintData", { volume }),
     discardStaging,
@@ -125,8 +127,9 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
         owner === clusterId && parseStagingName(name) !== undefined ? [name] : [],
       ),
     removeStaging,
-    cleanUpSource: async (from, volume) =>
-      void (await operations.call(from, "discardListings", volumeAndStagingNames(volume)).catch(() => undefined)),
+    cleanUpSource: async (from, volume) => {
+      await operations.call(from, "discardListings", volumeAndStagingNames(volume)).catch(() => undefined);
+    },
   };
 }
 

@@ -77,8 +77,9 @@ export function createVolumeStoreClient(agents: AgentClient, getState: () => Sta
     findDatabases: async (node, places) =>
       (await agents.requestJson(node, "findDatabases", { json: { places } }, DATABASES_TIMEOUT_MS)).found,
     inspectImage: (node, json) => agents.requestJson(node, "inspectImage", { json }, TIMEOUT_MS),
-    prepareImage: async (node, json) =>
-      void (await agents.requestJson(node, "prepareImage", { json }).catch(ignoreNotFound)),
+    prepareImage: async (node, json) => {
+      await agents.requestJson(node, "prepareImage", { json }).catch(ignoreNotFound);
+    },
     swapInStagedData: (node, json) => agents.requestJson(node, "activateVolume", { json }),
   };
 }

@@ -76,7 +76,9 @@ test("the firewall is checked when the kernel's network rules change, and again 
   let looks = 0;
   const { promise, resolve } = Promise.withResolvers<void>();
   const monitor = { argv: ["echo", "change"], isRelevant: (line: string) => line === "change" } as const;
-  const watch = new KernelWatch(monitor, createSystemClock(), () => void (++looks === 2 && resolve()));
+  const watch = new KernelWatch(monitor, createSystemClock(), () => {
+    if (++looks === 2) resolve();
+  });
   watch.start();
   await promise;
   watch.close();
@@ -89,7 +91,9 @@ test("a monitor that keeps failing without output is restarted after longer and 
   const clock = createSystemClock();
   const after: typeof clock.after = (delayMs, run) => (delays.push(delayMs), clock.after(0, run));
   const monitor = { argv: ["false"], isRelevant: () => false } as const;
-  const watch = new KernelWatch(monitor, { ...clock, after }, () => void (delays.length === 3 && resolve()));
+  const watch = new KernelWatch(monitor, { ...clock, after }, () => {
+    if (delays.length === 3) resolve();
+  });
   watch.start();
   await promise;
   watch.close();

@@ -109,7 +109,9 @@ describe("a copy", () => {
   });
 
   test("a volume transfer tolerates a file that vanishes while the services are running, but not one that vanishes in the last pass", async () => {
-    from.beforeOperation = (name) => void (name === "sendFiles" && write("rm -f brief"));
+    from.beforeOperation = (name) => {
+      if (name === "sendFiles") write("rm -f brief");
+    };
     write("touch brief");
     await copy();
     write("touch brief");
@@ -206,7 +208,9 @@ describe("a move is refused", () => {
 
 test("if a volume grows after the check for free space, copying it stops before the disk is full", async () => {
   mountDisk(to, "size=4m");
-  from.beforeOperation = (name) => void (name === "sendFiles" && write("head -c 8000000 /dev/urandom > small"));
+  from.beforeOperation = (name) => {
+    if (name === "sendFiles") write("head -c 8000000 /dev/urandom > small");
+  };
   await expect(copy()).rejects.toMatchObject({ code: "conflict", kind: "no_space" });
 });
 

@@ -11,5 +11,7 @@ export async function killProxy(lab: Lab, host: string): Promise<void> {
 export async function breakProxy(lab: Lab, host: string): Promise<() => Promise<void>> {
   await lab.on(host, "chmod -x /usr/sbin/haproxy");
   await killProxy(lab, host);
-  return async () => void (await lab.on(host, "chmod +x /usr/sbin/haproxy"));
+  return async () => {
+    await lab.on(host, "chmod +x /usr/sbin/haproxy");
+  };
 }

@@ -77,6 +77,8 @@ async function forEachFile(previousPath: string, nextPath: string, visit: (pair:
     visit({ path, previous, next: next?.isFile() === true ? next : undefined });
   };
   const findArgv = ["find", previousPath, "-type", "f", "-printf", String.raw`%P\0`];
-  const output = recordSplitter(async (paths) => void (await Promise.all(paths.map(visitPath))));
+  const output = recordSplitter(async (paths) => {
+    await Promise.all(paths.map(visitPath));
+  });
   await runProgramOrThrow("cannot list the files of the second copy", findArgv, { output });
 }
