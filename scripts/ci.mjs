@@ -5,9 +5,8 @@
 import { spawn } from "node:child_process";
 import { dirname } from "node:path";
 import process from "node:process";
-import { fileURLToPath } from "node:url";
 
-const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
+const ROOT = dirname(import.meta.dirname);
 /** The rest of `npm run check` is the quick unit tests, which `npm test` runs too. */
 const SUITES = [
   ["run", "check", "--", "tools"],

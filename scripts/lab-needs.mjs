@@ -7,7 +7,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { dirname } from "node:path";
 import process from "node:process";
 
-const OLDEST_NODE = [20, 19];
+const OLDEST_NODE = 26;
 /** For the disks of three hosts, and at the first run also for the files that they are made of. */
 const SPACE_GB = { first: 4, later: 2 };
 
@@ -77,9 +77,8 @@ function probeKernel() {
 
 /** @type {(version: string) => string | undefined} */
 export function nodeObstacle(version) {
-  const [major, minor] = version.split(".").map(Number);
-  if (major > OLDEST_NODE[0] || (major === OLDEST_NODE[0] && minor >= OLDEST_NODE[1])) return undefined;
-  return `Node.js ${version} is too old: install ${OLDEST_NODE.join(".")} or newer`;
+  if (Number.parseInt(version, 10) >= OLDEST_NODE) return undefined;
+  return `Node.js ${version} is too old: install ${OLDEST_NODE} or newer`;
 }
 
 /** @type {(machine: Machine) => string[]} */

@@ -5,11 +5,10 @@ import { spawnSync } from "node:child_process";
 import { cpSync, existsSync, lstatSync, realpathSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import process from "node:process";
-import { fileURLToPath } from "node:url";
 import { installPackages } from "./install-packages.mjs";
 import { placeBun } from "./place-bun.mjs";
 
-const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
+const ROOT = dirname(import.meta.dirname);
 /** Nodes are Linux hosts of both kinds, and `davit node add` uploads the agent. */
 const AGENTS = ["linux-x64", "linux-arm64"];
 

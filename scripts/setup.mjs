@@ -25,6 +25,7 @@ import { installPackages } from "./install-packages.mjs";
 import { inspectMachine, labCommands, labObstacles, nodeObstacle } from "./lab-needs.mjs";
 import { placeBun } from "./place-bun.mjs";
 
+// Without import.meta.dirname, so that an old Node.js gets as far as the message that it is too old.
 const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
 /** Packages of this machine that the tests use beside those that the lab's own scripts look after: command and Debian package. */
 const COMMANDS = [

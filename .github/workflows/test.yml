@@ -1,5 +1,5 @@
-# Tests each change, with the runners' own Node.js, shellcheck and Chromium. The virtual hosts have only run on Debian,
-# so their tests are left to .ci/run on a contributor's machine.
+# Tests each change, with the runners' own shellcheck and Chromium. The virtual hosts have only run on Debian, so their
+# tests are left to .ci/run on a contributor's machine.
 name: Test
 
 on:
@@ -23,13 +23,15 @@ jobs:
       matrix:
         command:
           - npm test -- tools unit api
-          - sudo npm test -- slow-unit seeds
-          - sudo npm test -- root-unit quick-browser browser
+          - sudo env "PATH=$PATH" npm test -- slow-unit seeds
+          - sudo env "PATH=$PATH" npm test -- root-unit quick-browser browser
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with: { node-version: 26 }
       - run: ${{ matrix.command }}
 
   package:
@@ -38,6 +40,8 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with: { node-version: 26 }
       - run: sudo apt-get update && sudo apt-get install --yes llvm # signs the binary for Intel Macs
       - run: npm run package -- --url="$URL"
         env:
@@ -57,6 +61,8 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with: { node-version: 26 }
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with: { name: packages, path: dist/packages }
       - run: npm run smoke

@@ -11,7 +11,7 @@ import { labCommands, labObstacles, type Machine } from "../../scripts/lab-needs
 
 const DISK = { path: "/lab", fileSystem: "xfs", freeGb: 4 };
 const FIT: Machine = {
-  nodeVersion: "20.19.0",
+  nodeVersion: "26.0.0",
   platform: "linux",
   isRoot: true,
   runsBinary: true,
@@ -21,7 +21,7 @@ const FIT: Machine = {
 };
 
 test.each<readonly [string, Partial<Machine>]>([
-  ["Node.js 20.18.3 is too old", { nodeVersion: "20.18.3" }],
+  ["Node.js 25.9.0 is too old: install 26 or newer", { nodeVersion: "25.9.0" }],
   ["Node.js 18.20.4 is too old", { nodeVersion: "18.20.4" }],
   ["this is not Linux", { platform: "darwin", isRoot: false }],
   ["not x86_64", { runsBinary: false }],

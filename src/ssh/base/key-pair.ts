@@ -1,6 +1,5 @@
-// Generates Ed25519 SSH key pairs in OpenSSH's formats (see PROTOCOL.key and RFC 8709). The key generator of `ssh2` is
-// not used, because about one in 400 of its private keys is unreadable for `ssh2` itself. A cluster's key is generated
-// only once, so it must work.
+// Generates Ed25519 SSH key pairs in OpenSSH's formats (see PROTOCOL.key and RFC 8709). The key generator of `ssh2`
+// cannot derive a key from a seed.
 
 import { createPrivateKey, createPublicKey, randomBytes } from "node:crypto";
 

@@ -8,7 +8,7 @@ import { runOrThrow } from "../harness/run-command.ts";
 
 const SOURCES = join(import.meta.dirname, "projects");
 export const BUILDS = join(CACHE, "web");
-/** The frameworks need a newer Node.js than davit's own tools. */
+/** pnpm, and the Node.js that comes with it. */
 const TOOLS = join(BUILDS, "tools");
 const TIMEOUT_MS = 900_000;
 /** These projects have a second build, NAME-edited, in which this page says "edited" instead of "home". */
@@ -25,7 +25,7 @@ const ENV = {
 
 export async function buildProjects(): Promise<void> {
   if (!existsSync(join(TOOLS, "bin", "pnpm")))
-    await runOrThrow(["micromamba", "create", "--yes", "-p", TOOLS, "-c", "conda-forge", "nodejs=24", "pnpm=10"], {
+    await runOrThrow(["micromamba", "create", "--yes", "-p", TOOLS, "-c", "conda-forge", "nodejs=26", "pnpm=10"], {
       timeoutMs: TIMEOUT_MS,
     });
   for (const name of readdirSync(SOURCES)) await build(name, join(BUILDS, name));
