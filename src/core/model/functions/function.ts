@@ -89,7 +89,7 @@ export const HTTP_METHODS: readonly string[] = ["GET", "HEAD", "POST", "PUT", "P
  * The revision of the runtime's code in workers/function. Increase it after changing that code, so that running
  * functions are restarted with the new runtime. test/function/revision.test.ts fails until you do.
  */
-const RUNTIME_REVISION = 3;
+const RUNTIME_REVISION = 4;
 
 /** Identifies the runtime version. When it changes on the nodes, the tasks of all functions are replaced. */
 export function runtimeVersion(bunVersion: string): string {
