@@ -148,6 +148,8 @@ async function build(target: Target, out: string, inputs: string): Promise<strin
 /** Compiles a target to a path. Returns an error message if that fails or if the result must not be used. */
 async function compile(target: Target, unfinished: string, licenses: string): Promise<string | undefined> {
   const isOwnKind = target.name === `${process.platform}-${process.arch}`;
+  // Leaves out Bun's own command line, a third of what each host is sent. All APIs stay, which functions rely on.
+  const trim = target.name.startsWith("linux-");
   const page = await bundlePage();
   const built = await Bun.build({
     root: ROOT,
@@ -159,7 +161,7 @@ async function compile(target: Target, unfinished: string, licenses: string): Pr
     // With splitting, each role loads only its own chunks. Bytecode is generated only for this machine's platform.
     splitting: true,
     bytecode: isOwnKind,
-    compile: { target: target.bunTarget, outfile: unfinished, ...AUTOLOAD },
+    compile: { target: target.bunTarget, outfile: unfinished, trim, ...AUTOLOAD },
     // Otherwise packages that use these variables would embed the build path, and the build would not be reproducible.
     define: { __dirname: '"/davit"', __filename: '"/davit/davit.js"' },
     plugins: [withoutNativeParts, withoutUnusableCipher, withPage(page.assets)],

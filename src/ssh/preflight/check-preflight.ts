@@ -15,7 +15,7 @@ type Check = (facts: HostFacts, context: PreflightContext) => readonly Finding[]
 const MIB = 1024 * 1024;
 /** Space for the agent's state and logs. Images are not included: Docker reports a full disk itself. */
 const MIN_STATE_BYTES = 512 * MIB;
-/** The free space in `/usr` for the agent binary. It needs 110 MiB, and twice that during an upgrade. */
+/** The free space in `/usr` for the agent binary. It needs 120 MiB, and twice that during an upgrade. */
 const MIN_USR_BYTES = 300 * MIB;
 /** The extra space in `/usr` if Docker must be installed. `docker.io`, `containerd` and `runc` need about 300 MiB. */
 const DOCKER_USR_BYTES = 350 * MIB;

@@ -9,6 +9,10 @@ import type { VersionView } from "#contract/cluster/system.ts";
 import { BINARY, CoordinatorProcess } from "../harness/cluster.ts";
 import { runOrThrow, runCommand } from "../harness/run-command.ts";
 
+test("during an upgrade, two binaries fit into the 300 MiB that a joining host must have free in /usr", () => {
+  expect(2 * statSync(BINARY).size).toBeLessThan(300 * 1024 * 1024);
+});
+
 describe("the binary in a project folder", () => {
   const folder = mkdtempSync(join(tmpdir(), "davit-project-"));
   /** Each script of the project appends its name to this file when it runs. */
