@@ -5,7 +5,11 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { loadCompose } from "#cli/operations/load/compose-files.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
+import { BUNDLE_FOLDER } from "#core/model/functions/function.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
+import { decodeFolder } from "#core/model/volumes/folder-contents.ts";
 import { Harness } from "#test/cli/harness.ts";
 import { type Document, lostFields } from "./lost-fields.ts";
 import { openRecorded, type RecordingInfo, recordedJson } from "./opened.ts";
@@ -57,6 +61,15 @@ function differences(before: unknown, after: unknown, at: string): readonly stri
   );
 }
 
+/** The decompressed files of a function's bundle. `dataOf` returns a config's contents in Base64. */
+function codeOf(spec: ServiceSpec | undefined, dataOf: (id: string) => string | undefined): unknown {
+  const mount = spec?.template.container.mounts.find(({ target }) => target === BUNDLE_FOLDER);
+  if (mount?.kind !== "folder") return expect.fail(`${spec?.name} is no function`);
+  return decodeFolder(Buffer.concat(mount.parts.map((id) => Buffer.from(dataOf(id) ?? "", "base64"))))
+    .filter((entry) => entry.kind === "file")
+    .map(({ path, data }) => [path, Bun.zstdDecompressSync(Buffer.from(data, "base64")).toString()]);
+}
+
 test("every release in the changelog has recorded data for the compatibility tests", () => {
   expect(RELEASES.toSorted()).toEqual(CHANGELOG.match(/(?<=^## )[\d.]+$/gm)?.toSorted());
 });
@@ -75,15 +88,28 @@ describe.each(RELEASES)("release %s", (release) => {
     expect(found).toEqual([]);
   });
 
-  test("redeploying a Compose file that an earlier release deployed changes nothing", async () => {
-    const { client } = await openRecorded(release);
+  test("redeploying a Compose file that an earlier release deployed changes nothing but the compression of functions", async () => {
+    const { client, state } = await openRecorded(release);
     const { registry } = recordedJson(release, "recorded.json") as RecordingInfo;
     const cwd = join(import.meta.dirname, release, "project");
     const cli = new Harness({ client, cwd, env: { REGISTRY: registry } });
     expect(await cli.run("deploy", "--env-file", "shop.env", "--dry-run", "--json"), cli.stderr).toBe(0);
     const { steps } = JSON.parse(cli.stdout) as DeployView;
     expect(steps.length).toBeGreaterThan(7);
-    expect(steps.filter((step) => step.kind !== "unchanged")).toEqual([]);
+    const { stack = expect.fail("the project does not load") } = await loadCompose(cli.context(), {
+      envFile: ["shop.env"],
+    });
+    const storedSpecs = [...state.serviceVersion.values()].map(({ spec }) => spec);
+    // Another Bun compresses the same code of a function to other bytes. That must be the only difference.
+    for (const { description, subject } of steps.filter((step) => step.kind !== "unchanged")) {
+      expect(description).toMatch(/^code of \S+ changed$/);
+      const [stored, loaded] = [storedSpecs, stack.services].map((all) =>
+        all.findLast(({ name }) => name === subject.name),
+      );
+      expect(codeOf(loaded, (id) => stack.configs?.find((config) => config.id === id)?.data)).toEqual(
+        codeOf(stored, (id) => state.configFile.get(id)?.data),
+      );
+    }
   });
 });
 
