@@ -11,7 +11,7 @@ export type Holding = { objects: number; bytes: number };
 const IGNORED =
   /CollectionEntries|WeakRef|Structure|Executable|CodeBlock|SymbolTable|RareData|GlobalObject|ModuleRecord|ModuleLoader|Namespace/;
 /** What these hold counts for the field or the variable that holds them. */
-const CONTAINERS = /^(Object|Array|Map|Set|\w*Function|Promise|\w*Error)$/;
+const CONTAINERS = /^(Object|Array|Map|Set|\w*Function|Promise|AbortSignal|\w*Error)$/;
 /** The simulated store has its history in memory. The real one has it in tables. */
 const SIMULATED_HISTORY: readonly string[] = ["StoreFile.events", "StoreFile.audit"];
 const NODE_LENGTH = 4;
