@@ -8,8 +8,7 @@ import { runOrThrow } from "../harness/run-command.ts";
 
 const SOURCES = join(import.meta.dirname, "projects");
 export const BUILDS = join(CACHE, "web");
-/** pnpm, and the Node.js that comes with it. */
-const TOOLS = join(BUILDS, "tools");
+const TOOLS = join(BUILDS, "pnpm-12");
 const TIMEOUT_MS = 900_000;
 /** These projects have a second build, NAME-edited, in which this page says "edited" instead of "home". */
 const EDITED_PAGES = { next: "app/page.js", sveltekit: "src/routes/+page.svelte" };
@@ -25,7 +24,8 @@ const ENV = {
 
 export async function buildProjects(): Promise<void> {
   if (!existsSync(join(TOOLS, "bin", "pnpm")))
-    await runOrThrow(["micromamba", "create", "--yes", "-p", TOOLS, "-c", "conda-forge", "nodejs=26", "pnpm=10"], {
+    await runOrThrow(["npm", "install", "--global", "--prefix", TOOLS, "--allow-scripts=pnpm", "pnpm@12.31.0"], {
+      env: ENV,
       timeoutMs: TIMEOUT_MS,
     });
   for (const name of readdirSync(SOURCES)) await build(name, join(BUILDS, name));
