@@ -12,7 +12,7 @@ test(
   async () => {
     const running = await start({
       "src/index.ts": `import { Hono } from "hono";
-      import { serveStatic } from "hono/bun";
+      import { serveStatic } from "@hono/bun";
       import { readdirSync } from "node:fs";
       export default new Hono()
         .get("/page", () => new Response(Bun.file(new URL("./page.html", import.meta.url))))

@@ -24,7 +24,7 @@ test.each([
   [
     "Deno.serve in the main module, with a package from npm: and a wait for its end",
     {
-      "main.ts": `import { Hono } from "npm:hono@4"; import { cors } from "npm:hono@^4.1/cors";
+      "main.ts": `import { Hono } from "npm:hono@5"; import { cors } from "npm:hono@^5.0/cors";
         const app = new Hono().use(cors()).get("/", (c) => c.text(Deno.env.get("WORD")));
         if (import.meta.main) await Deno.serve({ port: 0 }, app.fetch).finished;`,
     },
