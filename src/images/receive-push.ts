@@ -130,7 +130,10 @@ class Registry implements AsyncDisposable {
   }
 }
 
-/** The engine would keep its connections open after the push. */
+/**
+ * The engine would keep its connections open after the push. With the classic image store, it needs a length also in
+ * the answer to HEAD, where Bun writes none.
+ */
 function respond(status: number, headers: Readonly<Record<string, string>> = {}): Response {
-  return new Response(null, { status, headers: { ...headers, connection: "close" } });
+  return new Response(null, { status, headers: { ...headers, connection: "close", "content-length": "0" } });
 }

@@ -26,7 +26,9 @@ function receive(root: string, { config = CONFIG, alter = (blob: Buffer): Buffer
   return receivePush(image, new Set([digestOf(BASE)]), tmpdir(), async (name) => {
     const url = `http://${name.replace("/", "/v2/")}`;
     for (const blob of [...LAYERS, Buffer.from(config)]) {
-      if ((await fetch(`${url}/blobs/${digestOf(blob)}`, { method: "HEAD" })).ok) continue;
+      const found = await fetch(`${url}/blobs/${digestOf(blob)}`, { method: "HEAD" });
+      expect(found.headers.has("content-length"), "the classic image store needs it").toBe(true);
+      if (found.ok) continue;
       const { headers } = await fetch(`${url}/blobs/uploads/`, { method: "POST" });
       const upload = new URL(headers.get("location") ?? "", url).href;
       await fetch(upload, { method: "PATCH", body: new Uint8Array(alter(blob)) });
