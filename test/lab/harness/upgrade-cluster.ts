@@ -76,9 +76,8 @@ export async function versions(): Promise<readonly string[]> {
 }
 
 /** Lists all davit containers with their start times from Docker, so that a restart is detected. */
-export async function containers(nodes: readonly string[] = NODES): Promise<readonly string[]> {
-  const script =
-    "docker ps -q --no-trunc --filter label=davit.cluster | xargs docker inspect -f '{{.Id}} {{.State.StartedAt}} {{.RestartCount}}' | sort";
+export async function containers(nodes: readonly string[] = NODES, namePattern = "."): Promise<readonly string[]> {
+  const script = `docker ps -q --no-trunc --filter label=davit.cluster --filter 'name=${namePattern}' | xargs docker inspect -f '{{.Id}} {{.State.StartedAt}} {{.RestartCount}}' | sort`;
   const lists = await Promise.all(nodes.map((node) => lab.on(node, script)));
   return lists.flatMap((list) => list.split("\n"));
 }

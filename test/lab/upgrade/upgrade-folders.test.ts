@@ -40,6 +40,10 @@ function writeFunction(stack: string, port: number): void {
   write(stack, { services: { app } }, { ...files, "locales/de.gen": "a", "public/dump.gen": "a" });
 }
 
+/** Leaves out the function, whose task is replaced if the upgrade brings a new runtime. */
+const serviceContainers = () => containers(NODES, "declared_|shop_|released_");
+let beforeUpgrade: readonly string[];
+
 beforeAll(async () => {
   const old = await buildOldVersion("0.5.0");
   await cleanLab(lab);
@@ -61,19 +65,20 @@ beforeAll(async () => {
   await run("shop", "node pause n1", old);
   for (const stack of ["declared", "shop", "earlier"]) await run(stack, "deploy", old);
   for (const line of ["node activate n1", "exec db touch /data/written"]) await run("shop", line, old);
+  beforeUpgrade = await serviceContainers();
   await run("shop", "upgrade --yes");
 }, 900_000);
 afterAll(takeDown);
 
 test("unchanged files replace no task, and the backups that they declare begin to work", async () => {
-  const before = await containers(["n2"]);
+  expect(beforeUpgrade).toHaveLength(4);
   expect(await davit(BINARY, ["deploy"], folderOf("declared"))).toMatchObject({
     exitCode: 0,
     stderr: expect.stringContaining("declared_c gets no second copy"),
   });
   for (const stack of ["declared", "shop"]) expect(await run(stack, "deploy")).toContain("nothing to change");
   await run("declared", "volume backup declared_a");
-  expect(await containers(["n2"])).toEqual(before);
+  expect(await serviceContainers()).toEqual(beforeUpgrade);
 });
 
 test("earlier and new functions get their generated files, but no ignored file that they would publish", async () => {
