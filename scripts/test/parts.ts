@@ -109,6 +109,7 @@ export const PARTS: readonly Part[] = [
     "test/lab/upgrade/upgrade-{all-data,folders,older}.*",
     "test/lab/volumes/{configuration,data-guards,local-data,node-data,replica-volumes,volume-copies}.*",
     "test/lab/volumes/{volume-earlier-data,volume-hold,volumes}.*",
+    "test/lab/volumes/{existing-data,missing-data,renamed-data}.*",
   ),
   lab("takeover-upgrade", "long-lab", "test/lab/standby/takeover.*", "test/lab/upgrade/upgrade.*"),
   lab("plain-updates", "long-lab", "test/lab/rollouts/plain-updates.*"),

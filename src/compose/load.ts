@@ -139,12 +139,12 @@ export function loadStack(input: LoadInput): LoadResult {
  * Reads only the stack's name, its `x-davit.context` and the names of its services, so that errors elsewhere in the
  * files do not matter. These values are valid if `problems` is empty.
  */
-export function loadStackName(
-  input: LoadInput,
-): { readonly name: string; readonly isNamedAfterFolder: boolean; readonly serviceKeys: readonly string[] } & Pick<
-  LoadResult,
-  "contextName" | "problems"
-> {
+export function loadStackName(input: LoadInput): {
+  readonly name: string;
+  readonly isNamedAfterFolder: boolean;
+  readonly isNameGiven: boolean;
+  readonly serviceKeys: readonly string[];
+} & Pick<LoadResult, "contextName" | "problems"> {
   const reader = new ComposeReader(KNOWN_KEYS);
   const assembler = createAssembler(reader, input, emptyProblemCauses());
   const name = readName(reader, input, assembler);
@@ -164,8 +164,17 @@ export function loadStackName(
   const serviceKeys = input.files.flatMap((file) =>
     nonExtensionEntries(mapAt(assembler.parseCached(file), "services")).map(([key]) => key),
   );
-  const isNamedAfterFolder = node === undefined && !(input.name ?? input.variables.values["COMPOSE_PROJECT_NAME"]);
-  return { name, isNamedAfterFolder, serviceKeys, ...(contextName && { contextName }), problems: reader.problems };
+  const isNamedOutside = Boolean(input.name ?? input.variables.values["COMPOSE_PROJECT_NAME"]);
+  const isNamedAfterFolder = node === undefined && !isNamedOutside;
+  const isNameGiven = isNamedOutside || (node?.kind === "scalar" && node.text !== name);
+  return {
+    name,
+    isNamedAfterFolder,
+    isNameGiven,
+    serviceKeys,
+    ...(contextName && { contextName }),
+    problems: reader.problems,
+  };
 }
 
 /**

@@ -51,7 +51,7 @@ export type BackendInput = ContextSources & {
     | "importArchive"
     | "discardStaging"
   >;
-  readonly volumeStore: Pick<VolumeStoreClient, "list" | "checkFiles">;
+  readonly volumeStore: Pick<VolumeStoreClient, "list" | "checkFiles" | "inspectPlaces">;
   readonly transfers: Pick<VolumeTransferController, "checkMove">;
   readonly databases: Pick<DatabaseController, "known" | "refresh">;
   readonly backups: Pick<

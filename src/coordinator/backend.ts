@@ -22,7 +22,7 @@ import { startLineMatcher } from "./monitoring/line-matcher.ts";
 import { verifyHostKey, nodeOf } from "./nodes/node-access.ts";
 import { drainAndRemoveNode } from "./nodes/remove-node.ts";
 import { replaceHost } from "./nodes/replace-host.ts";
-import { findMissingVolumes } from "./volumes/clients/volume-store-client.ts";
+import { findData, findMissingVolumes } from "./volumes/clients/volume-store-client.ts";
 
 /** Creates the backend of the API for the real coordinator. */
 export function createBackend(input: BackendInput): Backend {
@@ -171,7 +171,8 @@ function volumeCalls(input: BackendInput) {
     volumeSizes: (id, names) => input.volumes.sizes(nodeOf(input, id), names),
     continuedOldCopies: (oldId, currentId, names) =>
       input.volumes.findContinued(nodeOf(input, oldId), nodeOf(input, currentId), names),
-    missingVolumes: (id, ...query) => findMissingVolumes(input.volumeStore, nodeOf(input, id), ...query),
+    missingVolumes: (id, names) => findMissingVolumes(input.volumeStore, nodeOf(input, id), names),
+    findData: (id, sources) => findData(input.volumeStore, input.queue.state, nodeOf(input, id), sources),
     repositorySnapshots: (source, viaNode) => input.backups.listSourceSnapshots(source, viaNode),
     earlierSnapshots: (...query) => input.backups.listEarlierSnapshots(...query),
     backupProgress: (id) => input.backups.progressOf(id),

@@ -1,6 +1,7 @@
 // Reads the platform and layers from an image's configuration. The data comes from users' files, so it is validated.
 
 import { DavitError } from "#core/base/errors.ts";
+import { plainPath } from "#core/facts/volumes/local-data.ts";
 import { blobsOf, DIGEST_PATTERN, type ImageBlob, type ImageContent, MAX_LAYERS } from "#core/model/services/image.ts";
 import { type ByteStream, readAsText } from "./streams.ts";
 
@@ -45,6 +46,11 @@ export async function readJson(source: BlobSource, digest: unknown): Promise<unk
   } catch {
     throw new DavitError("invalid_input", "a manifest or configuration of the image is not JSON");
   }
+}
+
+/** Returns the paths of the VOLUME instructions in an image's configuration. */
+export function declaredPathsOf(config: unknown): readonly string[] {
+  return Object.keys(jsonField(config, "config", "Volumes") ?? {}).map(plainPath);
 }
 
 /** Returns the value at a path in unvalidated JSON, or undefined. */

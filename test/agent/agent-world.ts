@@ -21,6 +21,7 @@ import type { PeerDeps } from "#workers/agent/peers/peers.ts";
 import { IssuerKeys } from "#workers/agent/session/issuer.ts";
 import type { Freezer } from "#workers/agent/sleep/light-sleep.ts";
 import { createCipher } from "#workers/agent/state/secret-key.ts";
+import type { DataChecks } from "#workers/agent/tasks/data-check.ts";
 import type { LogStore } from "#workers/agent/tasks/log-saver.ts";
 import type { ProbeResult } from "#workers/agent/tasks/prober.ts";
 
@@ -149,6 +150,7 @@ export class AgentWorld {
   /** Lists the pushed images. Without it the agent reports none. */
   listStoredImages: (() => Promise<readonly string[]>) | undefined;
   makeRoom: ((isFull?: boolean) => Promise<void>) | undefined;
+  dataChecks: DataChecks | undefined;
   #generation = 1;
   readonly #trust: AgentTrust;
   #core: AgentCore | undefined;
@@ -206,6 +208,7 @@ export class AgentWorld {
         signer: this.#trust.signer,
         issuerKeys,
         makeRoom: this.makeRoom,
+        dataChecks: this.dataChecks,
         freezer: this.freezer,
         probes: { probe: async (target) => this.#probe(target.containerId, target.taskId) },
         sockets: {

@@ -77,6 +77,17 @@ export const STACK_CASES = {
       `services: {db: {image: db, volumes: ['${volume}:/data']}}\nvolumes: {${volume}: {}}`;
     return deployed(fileOf("data"), fileOf("renamed"));
   },
+  stack_renamed: async () => {
+    const file = "services: {db: {image: db, volumes: ['data:/data']}}\nvolumes: {data: {}}";
+    const shop = await deployed(file);
+    shop.write("compose.yaml", `name: store\n${file}`);
+    return shop;
+  },
+  data_in_use: async () => {
+    const shop = await deployed("db: {image: db}", "db: {image: db, volumes: [/srv/db:/data]}");
+    shop.backend.placeOn = () => ({ hasFiles: true, writers: ["old-db"] });
+    return shop;
+  },
   name_leads_elsewhere: async () => {
     const file = `services: {db: {image: db, networks: [shared]}, app: {image: app, networks: [shared]}}\n${SHARED}`;
     const shop = await deployed(file);

@@ -30,6 +30,7 @@ import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
 import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
 import type { AuditEntry, DavitEvent, CurrentListener } from "#core/model/records.ts";
 import type { DataPlace, FoundDatabase } from "#core/model/volumes/database-files.ts";
+import type { PlaceFacts } from "#core/model/volumes/known-folder.ts";
 import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 import { applyChanges, type State, type World } from "#core/model/world.ts";
 import type { InspectImageResponse } from "#core/protocol/image-calls.ts";
@@ -113,6 +114,8 @@ class FakeCluster {
   goneVolumes: readonly string[] = [];
   /** The Docker volumes that were created without davit, by the name of their node. */
   readonly foreignVolumes = new Map<string, readonly string[]>();
+  /** What else a node finds under a host's path or a volume's name. */
+  placeOn: (node: string, source: string) => Partial<PlaceFacts> | undefined = () => undefined;
   /** What agents answer about their ports, by the name of their node. */
   readonly listenersByNode = new Map<string, readonly CurrentListener[]>();
   /** Runs before a node lists its volumes. It may fail or take long. */
@@ -330,6 +333,19 @@ class FakeCluster {
       },
       volumeStore: {
         checkFiles: async () => ({}),
+        inspectPlaces: async (node, sources) => {
+          await this.beforeListing(node.name);
+          const factsOf = (source: string): PlaceFacts => {
+            const hasFiles = this.foreignVolumes.get(node.name)?.includes(source) === true;
+            return {
+              ...(hasFiles && { directory: source }),
+              hasFiles,
+              writers: [],
+              ...this.placeOn(node.name, source),
+            };
+          };
+          return new Map(sources.map((source) => [source, factsOf(source)]));
+        },
         list: async (node) => {
           await this.beforeListing(node.name);
           const existing = [...this.model.state.volume.values()].filter(({ name }) => !this.goneVolumes.includes(name));

@@ -14,6 +14,7 @@ export function agreeableStore(swapInStagedData: VolumeStoreClient["swapInStaged
     checkFiles: async () => ({}),
     inspectImage: async () => ({ isPresent: true, volumes: [] }),
     findDatabases: async () => [],
+    inspectPlaces: async () => new Map(),
     prepareImage: async () => undefined,
     swapInStagedData,
   };

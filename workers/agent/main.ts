@@ -292,10 +292,14 @@ function volumePortsOf({
   dataWatch,
 }: VolumeStores): Pick<
   AgentPorts,
-  "checkAndRecordVolumeUse" | "readHistory" | "releaseTask" | "sentFiles" | "dataWatch"
+  "checkAndRecordVolumeUse" | "dataChecks" | "readHistory" | "releaseTask" | "sentFiles" | "dataWatch"
 > {
   return {
     checkAndRecordVolumeUse: (volumes, owner) => volumeStore.admitTask(volumes, owner),
+    dataChecks: {
+      inspect: (source, withWriters) => volumeStore.places.inspect(source, withWriters),
+      findVolumeLoss: (volume) => volumeStore.findLoss(volume),
+    },
     readHistory: (volume) => volumeStore.readHistory(volume),
     releaseTask: (volumes) => volumeStore.releaseTask(volumes),
     sentFiles,

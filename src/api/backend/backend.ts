@@ -34,6 +34,7 @@ import type {
 } from "#core/model/records.ts";
 import type { PortSpec } from "#core/model/services/service-spec.ts";
 import type { DataPlace, FoundDatabase } from "#core/model/volumes/database-files.ts";
+import type { PlaceFacts } from "#core/model/volumes/known-folder.ts";
 import type { BackupProgress, BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
 import type { VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { World } from "#core/model/world.ts";
@@ -233,7 +234,9 @@ export interface Backend {
   /** Returns the old copies in `names` that have not changed, and whose files the current data still mostly has. */
   continuedOldCopies(oldNodeId: NodeId, currentNodeId: NodeId, names: readonly string[]): Promise<readonly string[]>;
   /** Returns the volumes in `names` that the node does not have. */
-  missingVolumes(id: NodeId, names: readonly string[], also?: "or empty"): Promise<readonly string[]>;
+  missingVolumes(id: NodeId, names: readonly string[]): Promise<readonly string[]>;
+  /** Looks into a node's folders and Docker volumes, by their paths and names. */
+  findData(id: NodeId, sources: readonly string[]): Promise<ReadonlyMap<string, PlaceFacts>>;
   /** Reads the data of a volume on a node as a tar archive. Returns the reason if that may not show one moment. */
   readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, string | void>;
   listFiles(id: NodeId, volume: Volume): Promise<readonly ListedFile[]>;

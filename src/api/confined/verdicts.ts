@@ -34,6 +34,7 @@ export const BACKEND_VERDICTS = {
   backupProgress: "pass",
   continuedOldCopies: "pass",
   missingVolumes: "pass",
+  findData: "pass",
   volumeFingerprint: "pass",
   checkOldData: "pass",
   discardStagedImport: "pass",

@@ -7,6 +7,7 @@ import { confinementOfScopes, isAllowed, mayDeployAnyStack, roleOfScopes, stackO
 import type { Access, AnyEndpoint, ParamsOf } from "#contract/base/endpoint.ts";
 import type { Infer } from "#contract/base/infer.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { recordDeletedVolumes } from "#core/commands/backups/deleted-volumes.ts";
 import type { IfMatch } from "#core/commands/base/change-set.ts";
 import { truncateAuditEntry, type Command, withAudit } from "#core/commands/base/command.ts";
 import { guardDataRollbacks } from "#core/commands/stacks/guard-data-rollbacks.ts";
@@ -236,7 +237,11 @@ export function mutate<Result>(
   command: Command<Result>,
   subject?: string,
 ): Promise<MutationResult<Result>> {
-  const recorded = withConsent(deps.backend, actor, recordDeployments(guardDataRollbacks(command)));
+  const recorded = withConsent(
+    deps.backend,
+    actor,
+    recordDeployments(guardDataRollbacks(recordDeletedVolumes(command))),
+  );
   const withPerson: Command<Result> = (state, context) => recorded(state, { ...context, person: actor.person });
   return commitAfterBackups(deps, actor, withAudit(actor.name, action, withPerson, subject));
 }

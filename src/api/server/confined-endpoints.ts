@@ -97,6 +97,7 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | Refusal>> = {
   "DELETE /v1/nodes/{ref}": REFUSED_WHOLE_CLUSTER,
   "PATCH /v1/nodes/{ref}": REFUSED_WHOLE_CLUSTER,
   "POST /v1/nodes/{ref}/check": REFUSED_WHOLE_CLUSTER,
+  "POST /v1/nodes/{ref}/adopt-folder": REFUSED_WHOLE_CLUSTER,
   "POST /v1/nodes/{ref}/confirm-dead": REFUSED_WHOLE_CLUSTER,
   "GET /v1/nodes/{ref}/dangers": REFUSED_WHOLE_CLUSTER,
   "GET /v1/nodes/{ref}/state": REFUSED_WHOLE_CLUSTER,

@@ -220,7 +220,7 @@ export type DangerKind =
   | "secret_in_image"
   /** The backup before an update has failed. */
   | "no_backup"
-  /** A new volume would start empty, although another cluster has backups of it. */
+  /** A new volume would start empty, although there are backups of it. */
   | "backups_not_restored"
   /** A service would no longer find its data at the path that has it now. */
   | "data_left_behind"
@@ -239,6 +239,10 @@ export type DangerKind =
   | "mixed_data"
   /** A replica or a one-off container would be a second server on the directory of a database. */
   | "shared_database"
+  /** A service would start on data to which a container writes that davit does not manage. */
+  | "data_in_use"
+  /** A new stack would start empty, and is an earlier one under another name. */
+  | "stack_renamed"
   /** No node would be left that can run a service. */
   | "service_stops"
   /** Data or backups would stay on a node that their service leaves, or that is removed. */

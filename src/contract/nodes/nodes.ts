@@ -461,6 +461,13 @@ export const confirmDead = endpoint("POST /v1/nodes/{ref}/confirm-dead", {
   etag: true,
 });
 
+export const adoptFolder = endpoint("POST /v1/nodes/{ref}/adopt-folder", {
+  summary: "Lets tasks start with whatever the node has in a folder, although the data that they had there is gone",
+  access: "admin",
+  body: z.strictObject({ path: z.string().startsWith("/").max(4_096) }),
+  answer: nodeSchema,
+});
+
 export const confirmUnknownHostDead = endpoint("POST /v1/unknown-hosts/{ref}/confirm-dead", {
   summary:
     "Confirms that an unknown host is dead, so that volumes no longer wait for it. A host is unknown if it joined after the restored backup was made",

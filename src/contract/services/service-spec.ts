@@ -467,6 +467,10 @@ export const stackInputsSchema = z.strictObject({
       variables: z.array(z.string().max(RECORDED_ENV_LIMITS.nameChars)).max(RECORDED_ENV_LIMITS.variables),
     }),
   ),
+  /** The paths of the Compose files in the project. */
+  composeFiles: optional(z.array(projectText).max(MAX_ITEMS)),
+  /** True if the stack's name comes from a flag or a variable, so that the project may have several stacks. */
+  isNameGiven: optional(z.boolean()),
   /** The images that were built and pushed to registries, each with its digest. A stored image has its own `build`. */
   builds: optional(z.array(z.strictObject({ image: projectText, build: imageBuildSchema })).max(MAX_ITEMS)),
 });

@@ -238,8 +238,8 @@ const earlierBackupsSchema = z
     volume: text,
     /** `unknown`: the repository could not be read. */
     result: z.enum(["found", "unknown"]),
-    /** Set if a backup is from before this cluster. Otherwise a command has deleted the volume that made it. */
-    isFromEarlierCluster: optional(z.boolean()),
+    /** Set if an empty start is a danger. Otherwise a command has deleted the volume that made the backup. */
+    needsConsent: optional(z.boolean()),
     message: text,
     hint: text,
   })

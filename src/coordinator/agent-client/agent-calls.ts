@@ -80,7 +80,13 @@ export type AgentCalls = {
 
 export function createAgentCalls(client: AgentClient): AgentCalls {
   return {
-    inspectImage: (node, json) => client.requestJson(node, "inspectImage", { json }, IMAGE_TIMEOUT_MS.inspect),
+    inspectImage: (node, json) =>
+      client.requestJson(
+        node,
+        "inspectImage",
+        { json },
+        IMAGE_TIMEOUT_MS[json.asksRegistry === true ? "resolve" : "inspect"],
+      ),
     checkLogin: (node, json) => client.requestJson(node, "checkLogin", { json }, IMAGE_TIMEOUT_MS.resolve),
     evictImages: async (node) => {
       await client.requestJson(node, "evictImages", { json: {} }, IMAGE_TIMEOUT_MS.evict);

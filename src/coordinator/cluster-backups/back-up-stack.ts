@@ -1,6 +1,7 @@
 // Saves the data of one stack, and returns its entry for the index. Dumps come first, then all that shows one moment,
 // and last the files that are read live. So a file is never older than the row that names it.
 
+import { knownFoldersIn } from "#core/assignments/folder-uses.ts";
 import { labelOf } from "#core/backups/cluster/data.ts";
 import { findSaved, heldAfter, isTooLarge, missingDataError } from "#core/backups/cluster/entries.ts";
 import { linkedGroupOf, type MomentResult, stackMomentWarnings } from "#core/backups/moments.ts";
@@ -73,11 +74,17 @@ export async function backUpStack(input: StackBackupInput): Promise<StackEntry> 
   };
 }
 
-async function inspectAll({ client, backup, plan, signal }: StackBackupInput): Promise<readonly Found[]> {
+async function inspectAll({ client, state, backup, plan, signal }: StackBackupInput): Promise<readonly Found[]> {
   const found = new Map<PlannedData, Found>();
   await forEachConcurrently(plan.data, MEASUREMENTS_AT_ONCE, async (data) => {
-    const facts = await client.inspect(data.holder, data.source, signal);
-    const failure = facts.kind === "missing" ? missingDataError(data, findSaved(backup, data)) : undefined;
+    const facts = await client.inspect(
+      data.holder,
+      data.source,
+      signal,
+      knownFoldersIn(state, data.holder, data.source),
+    );
+    const failure =
+      facts.kind === "missing" ? missingDataError(data, findSaved(backup, data), facts.goneFolder) : undefined;
     if (failure !== undefined) throw new DavitError("conflict", failure);
     found.set(data, { ...data, facts, label: labelOf(data) });
   });

@@ -25,7 +25,12 @@ export type ClusterBackupClient = Pick<RepositoryClient, "readFiles"> & {
   readonly open: (target: BackupTarget) => Promise<Pick<MomentRepository, "run" | "runAfterHook">>;
   /** Creates the repository in a format that all `nodes` can read. */
   readonly create: (target: BackupTarget, nodes: readonly Node[]) => Promise<void>;
-  readonly inspect: (node: Node, source: string, signal?: AbortSignal) => Promise<DataFacts>;
+  readonly inspect: (
+    node: Node,
+    source: string,
+    signal?: AbortSignal,
+    knownFolders?: Readonly<Record<string, string>>,
+  ) => Promise<DataFacts>;
   /** Returns why the folder cannot be exchanged, if it cannot. */
   readonly clearIncomingFolder: (node: Node, source: string) => Promise<string | undefined>;
   readonly swapFolder: (node: Node, request: FolderSwap) => Promise<{ readonly keptAs?: string }>;
@@ -48,7 +53,8 @@ export function createClusterBackupClient(client: RepositoryClient, operations: 
       await client.init(target, await client.newestCommonFormat(nodes));
     },
     readFiles: client.readFiles,
-    inspect: (node, source, signal) => operations.call(node, "inspectData", { source }, { signal }),
+    inspect: (node, source, signal, knownFolders) =>
+      operations.call(node, "inspectData", { source, ...(knownFolders && { knownFolders }) }, { signal }),
     clearIncomingFolder: async (node, source) =>
       (await operations.call(node, "clearIncomingFolder", { source })).obstacle,
     swapFolder: (node, request) => operations.call(node, "swapFolder", request),

@@ -9,6 +9,7 @@ import type { Controller, ControllerContext } from "../controllers/controller.ts
 import type { VolumeReplicaClient } from "./clients/replica-calls.ts";
 import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
 import { DatabaseController } from "./database-controller.ts";
+import { FolderController } from "./folder-controller.ts";
 import { NodeSlots } from "./node-slots.ts";
 import { SentFilesController } from "./sent-files-controller.ts";
 import { StagingCleanupController, type StagingCleanupControllerInput } from "./staging-cleanup-controller.ts";
@@ -67,6 +68,7 @@ export function createVolumeControllers(
     new SentFilesController(context, { store, checkTimes, commandContext: backupInput.commandContext }),
     stagingCleanup,
     databases,
+    new FolderController(context, store.inspectPlaces),
   ];
   return { transfers, backups, stagingCleanup, databases, slots, all };
 }

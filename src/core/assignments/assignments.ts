@@ -14,6 +14,7 @@ import { isSuccessor } from "../facts/stacks/same-deployment.ts";
 import { hadGenerationOn, hadHistoryOn, isOnHoldFor } from "../facts/volumes/blocked-volumes.ts";
 import { copyOn, createdNodesOf, pinOf } from "../facts/volumes/copies.ts";
 import { lastingHostnameOf } from "../facts/volumes/hostnames.ts";
+import { knownFoldersOn } from "../facts/volumes/known-folders.ts";
 import { localDataOf } from "../facts/volumes/local-data.ts";
 import { otherCopiesOf } from "../facts/volumes/other-copies.ts";
 import { mountedVolumeName } from "../facts/volumes/per-replica-volumes.ts";
@@ -29,6 +30,7 @@ import {
   type ContainerSpec,
   DEFAULT_DRAIN_MS,
   isJobMode,
+  isNodeLocalVolume,
   type RestartPolicy,
   type RuntimeOptions,
   type ServiceSpec,
@@ -51,6 +53,7 @@ export function nodeAssignment(state: State, node: Node): NodeAssignment {
   const cluster = findCluster(state);
   invariant(cluster !== undefined, "a node exists, but the cluster record is missing");
   const ingress = ingressChoiceOf(node);
+  const folders = knownFoldersOn(state, node).map(({ path, directory }) => [path, directory] as const);
   return {
     kind: "node",
     nodeId: node.id,
@@ -60,6 +63,7 @@ export function nodeAssignment(state: State, node: Node): NodeAssignment {
     leaseMs: leaseMsOf(node),
     ...(cluster.logRetention === undefined ? {} : { logRetention: cluster.logRetention }),
     ...(ingress && { ingress }),
+    ...(folders.length > 0 && { knownFolders: Object.fromEntries(folders) }),
   };
 }
 
@@ -315,7 +319,7 @@ export function volumesOf(
     if (!names.has(volume.name)) continue;
     const pin = pinOf(state, volume.id);
     const { lineage } = pin;
-    const mustExist = volume.external || createdNodesOf(pin).includes(nodeId);
+    const isUsed = createdNodesOf(pin).includes(nodeId);
     const hasSubpath = template.container.mounts.some(
       (mount) => mount.kind === "volume" && mount.subpath !== undefined,
     );
@@ -325,7 +329,8 @@ export function volumesOf(
       driverOpts: volume.driverOpts,
       labels: volume.labels,
       external: volume.external,
-      mustExist,
+      mustExist: volume.external || isUsed,
+      ...(!isUsed && isNodeLocalVolume(volume) && { isFirstUse: true }),
       ...sentFileFields(state, volume, task),
       ...(hasSubpath && volume.folder !== undefined && { isLocalPath: true }),
       // `lineage` identifies the version of the data that the task must get. `hadHistory` makes the agent refuse a

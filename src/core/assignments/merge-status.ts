@@ -48,6 +48,7 @@ function hasSameDetails(a: TaskStatus, b: TaskStatus): boolean {
     a.healthy === b.healthy &&
     deepEqual(a.ports, b.ports) &&
     deepEqual(a.imageVolumes, b.imageVolumes) &&
+    deepEqual(a.dataObstacle, b.dataObstacle) &&
     a.isListening === b.isListening &&
     deepEqual(a.listeningPorts, b.listeningPorts) &&
     a.routeAnswer === b.routeAnswer &&

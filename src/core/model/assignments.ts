@@ -155,6 +155,8 @@ export type VolumeAssignment = {
    * an empty volume.
    */
   readonly mustExist: boolean;
+  /** Set until a task has had the volume on this node. Until then, none starts beside another container that writes to it. */
+  readonly isFirstUse?: true;
   /**
    * The initial contents of a new volume: the IDs of the configs that hold the chunks of an uploaded folder. If absent,
    * the volume starts empty.
@@ -210,6 +212,8 @@ export type NodeAssignment = {
   readonly logRetention?: LogRetention;
   /** Agents before 0.5.0 ignore it. */
   readonly ingress?: IngressChoice;
+  /** The directory of each known folder, by its path. No task that mounts one starts while it is gone. */
+  readonly knownFolders?: Readonly<Record<string, string>>;
 };
 
 /** Registry logins. One section, with the key "logins". The agent keeps it in memory and on tmpfs, never on disk. */

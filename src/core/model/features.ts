@@ -71,6 +71,8 @@ export const FIRST_PROTOCOL = {
   frontQuestions: 12,
   /** The coordinator finds dangers, records the branch of a deployment, and can keep services that a file lacks. */
   dangers: 12,
+  /** Agents look into folders and volumes, and start no task while one of its known folders is gone. */
+  knownFolders: 12,
 } as const;
 
 export type Feature = keyof typeof FIRST_PROTOCOL;

@@ -26,7 +26,7 @@ import type { NodeConditions } from "./nodes/node-conditions.ts";
 import type { NodeInvitation } from "./nodes/node-invitation.ts";
 import type { StoredImage } from "./services/image.ts";
 import type { JobRun, JobState } from "./services/job.ts";
-import type { ImageVolumes, ConfigFile } from "./services/mounts.ts";
+import type { BindMount, ImageVolumes, ConfigFile, VolumeMount } from "./services/mounts.ts";
 import type { Move } from "./services/move.ts";
 import type { NamedConfig } from "./services/named-config.ts";
 import type { Rollout, RolloutState, RolloutRequest } from "./services/rollout.ts";
@@ -39,6 +39,7 @@ import type {
   ServiceSpec,
   VolumeSpec,
 } from "./services/service-spec.ts";
+import type { DataObstacle, KnownFolder } from "./volumes/known-folder.ts";
 import type { VolumeEdit } from "./volumes/sent-files.ts";
 import type { StagingLeftover } from "./volumes/staging-volume.ts";
 import type { VolumeBackup } from "./volumes/volume-backup.ts";
@@ -114,6 +115,12 @@ export type Cluster = {
   readonly folderPins?: readonly FolderPin[];
   /** The same for the volumes that images declare. */
   readonly imageVolumePins?: readonly ImageVolumePin[];
+  /** The host folders that tasks must find again, oldest first. */
+  readonly knownFolders?: readonly KnownFolder[];
+  /** Where the services of removed stacks have had their data, until those stacks are deployed again. */
+  readonly formerMounts?: readonly FormerMounts[];
+  /** The names of the volumes that commands have removed, newest last. Their backups are no danger to a new volume. */
+  readonly deletedVolumeNames?: readonly string[];
   /** The host names that replicas with data keep, oldest first. Written by the control loop. */
   readonly keptHostnames?: readonly KeptHostname[];
   /** Staging volumes (temporary volumes that receive copied data) that still have to be deleted. */
@@ -139,6 +146,12 @@ export type Cluster = {
   readonly lostStandby?: LostStandby;
   /** Set if a user accepts that two nodes have no witness. It ends when a node joins the main site. */
   readonly acceptsMissingWitness?: true;
+};
+
+export type FormerMounts = {
+  readonly stack: string;
+  readonly service: string;
+  readonly mounts: readonly (VolumeMount | BindMount)[];
 };
 
 export type LostStandby = {
@@ -207,6 +220,11 @@ export type Service = {
    * lacks it until it is changed or restarted, so that the upgrade leaves its placement alone.
    */
   readonly keepsHostTies?: true;
+  /**
+   * Set while only the first replica may run, because all would share a new volume. With `database`, that replica has
+   * written the files of one, and the others wait for consent.
+   */
+  readonly firstReplicaOnly?: { readonly database?: string };
   /** Set once the service has left its stack's file. */
   readonly leaving?: Leaving;
   /** Set by `davit stop`. The service has no tasks until it is started, restarted, scaled or deployed. */
@@ -485,6 +503,8 @@ export type TaskStatus = {
   readonly hasSkippedPortWait?: true;
   /** Set from when the task is ready until its agent has seen its process alive after the monitor time. */
   readonly isMonitored?: true;
+  /** Set while the attempt waits for its data. */
+  readonly dataObstacle?: DataObstacle;
   /** What the task's ended attempts have done to its data. Absent if that is not known. */
   readonly dataCheck?: DataCheck;
   /** When this attempt's container started, by the agent's wall clock. */

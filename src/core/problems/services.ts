@@ -160,7 +160,9 @@ export function jobProblems(
 ): readonly ClusterProblem[] {
   const { name, active: activeRuns } = job;
   const sortedRuns = runs.toSorted((a, b) => a.number - b.number);
-  const blockedTask = activeRuns.length === 0 ? undefined : tasks.find(isBlocked);
+  const waitsForData = ({ id, state }: TaskView): boolean =>
+    (state === "preparing" || state === "starting") && dataHintOf(id) !== undefined;
+  const blockedTask = activeRuns.length === 0 ? undefined : tasks.find((task) => isBlocked(task) || waitsForData(task));
   const stallProblems =
     blockedTask === undefined
       ? [skippedRunsProblem(name, sortedRuns), cancelledRunsProblem(sortedRuns)]

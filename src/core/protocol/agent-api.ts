@@ -8,6 +8,7 @@ import type { UsageReading } from "../model/nodes/usage-counters.ts";
 import type { CurrentListener } from "../model/records.ts";
 import type { DataHistory } from "../model/volumes/data-history.ts";
 import type { DataPlace, FoundDatabase } from "../model/volumes/database-files.ts";
+import type { PlaceFacts } from "../model/volumes/known-folder.ts";
 import type {
   CheckImageRequest,
   PruneImagesResponse,
@@ -120,6 +121,11 @@ type Messages = {
     request: { json: { readonly places: readonly DataPlace[] } };
     json: { readonly found: readonly (FoundDatabase | null)[] };
   };
+  /** A source is a host's path, or a volume's name. `found` has an entry for each. */
+  inspectPlaces: {
+    request: { json: { readonly sources: readonly string[]; readonly withWriters: boolean } };
+    json: { readonly found: readonly PlaceFacts[] };
+  };
   activateVolume: { request: { json: ActivateRequest }; json: ActivateResponse };
   checkImage: { request: { json: CheckImageRequest }; json: CheckImageResponse };
   /** The body is a compressed image archive. */
@@ -187,6 +193,7 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   listVolumes: { method: "GET", path: "/v1/volumes", scope: "agent:observe" },
   assignVolumeRole: { method: "POST", path: "/v1/volumes/role", scope: "agent:host" },
   findDatabases: { method: "POST", path: "/v1/volumes/find-databases", scope: "agent:host" },
+  inspectPlaces: { method: "POST", path: "/v1/volumes/inspect-places", scope: "agent:host" },
   checkVolumeFiles: { method: "POST", path: "/v1/volumes/check-files", scope: "agent:host" },
   activateVolume: { method: "POST", path: "/v1/volumes/activate", scope: "agent:host" },
   checkImage: { method: "POST", path: "/v1/images/offer", scope: "agent:host" },

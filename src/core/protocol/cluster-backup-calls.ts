@@ -31,7 +31,11 @@ export type ClusterResticOperations = {
 export type FolderSwap = DataSource & { readonly keepAs: string };
 
 export type ClusterBackupOperations = {
-  inspectData: { request: DataSource; result: DataFacts };
+  /** The data counts as missing if one of `knownFolders` is gone. These are as in `NodeAssignment`. */
+  inspectData: {
+    request: DataSource & { readonly knownFolders?: Readonly<Record<string, string>> };
+    result: DataFacts;
+  };
   /** Deletes what has arrived beside a host's folder, and says why that folder cannot be renamed, if it cannot. */
   clearIncomingFolder: { request: DataSource; result: { readonly obstacle?: string } };
   /** Renames a host's folder, and puts the one that has arrived in its place. */

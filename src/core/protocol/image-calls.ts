@@ -48,7 +48,12 @@ export type PruneImagesResponse = { readonly isDone: boolean };
 export const PEER_IMAGE_PORT = 7_376;
 
 /** Requests details of a local image, identified by its name or by a container that uses it. */
-export type InspectImageRequest = { readonly image: string; readonly containerId?: string };
+export type InspectImageRequest = {
+  readonly image: string;
+  readonly containerId?: string;
+  /** If the node lacks the image, it reads `volumes` from the registry. */
+  readonly asksRegistry?: boolean;
+};
 export type InspectImageResponse = {
   readonly isPresent: boolean;
   /** The digest under which the image was pulled. Absent if it was built or loaded on the node. */

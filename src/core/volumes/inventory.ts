@@ -1,6 +1,7 @@
 // Defines inventories, the lists of volumes that nodes report, and detects when an inventory is out of date. Pure.
 
 import type { NodeId } from "../base/ids.ts";
+import { isKeptFromStarting } from "../facts/services/tasks.ts";
 import { hadHistoryOn } from "../facts/volumes/blocked-volumes.ts";
 import { createdNodesOf, isDataMissing, nodesUsingVolume, nodesWith } from "../facts/volumes/copies.ts";
 import { unfinishedMovesOf } from "../facts/volumes/staging-volumes.ts";
@@ -31,18 +32,19 @@ export function isMissingOnNode(inventories: Inventories, nodeId: NodeId, name: 
 }
 
 /**
- * Omits the volumes that were deleted and that Docker then created again, as `docker run -v` does. Their data thus
- * counts as missing. A volume that a running task mounts is not omitted, because davit 0.2.0 starts tasks on such
+ * Omits the volumes that were deleted and that Docker then created again, as `docker run -v` does, and those
+ * that have become another, empty directory. Their data thus counts as missing.
+ * A volume that a running task mounts is not omitted, because davit 0.2.0 starts tasks on such
  * volumes. `unmarked` means that a volume has neither a davit label nor a history file.
  */
 export function withoutRecreatedVolumes(state: State, nodeId: NodeId, inventory: Inventory): Inventory {
   if (inventory === undefined) return undefined;
   const remaining = new Map(inventory);
   for (const volume of state.volume.values()) {
-    const { unmarked } = inventory.get(volume.name) ?? {};
-    if (unmarked === undefined) continue;
+    const { unmarked, history, isEmpty } = inventory.get(volume.name) ?? {};
+    if (unmarked === undefined && !(history === undefined && isEmpty === true)) continue;
     // A second copy that davit 0.2.0 has made can be unmarked too, so only an empty one counts as deleted.
-    const isLostReplica = unmarked.isEmpty && volumeReplicaOf(state, volume.id)?.nodeId === nodeId;
+    const isLostReplica = unmarked?.isEmpty === true && volumeReplicaOf(state, volume.id)?.nodeId === nodeId;
     if ((isLostReplica || hadHistoryOn(state, volume, nodeId)) && !nodesUsingVolume(state, volume).includes(nodeId))
       remaining.delete(volume.name);
   }
@@ -73,8 +75,7 @@ export function inventoryCacheKeys(state: State): ReadonlyMap<NodeId, string> {
   for (const { id, from, to } of state.volumeTransfer.values()) add([from, to], id);
   for (const { id, to } of unfinishedMovesOf(state)) add([to], id);
   for (const { id, targets } of state.volumeDeletion.values()) for (const { nodeId } of targets) add([nodeId], id);
-  // A node rejects a task if its volume is gone or superseded.
   for (const { id, nodeId, volumes } of state.task.values())
-    if (volumes.length > 0 && state.taskStatus.get(id)?.state === "rejected") add([nodeId], id);
+    if (volumes.length > 0 && isKeptFromStarting(state.taskStatus.get(id))) add([nodeId], id);
   return new Map([...parts].map(([id, values]) => [id, values.join()]));
 }

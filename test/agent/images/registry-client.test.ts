@@ -2,7 +2,7 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import { repositoryPathOf } from "#workers/agent/engine/image-reference.ts";
-import { resolveDigest, tryLogin } from "#workers/agent/images/registry-client.ts";
+import { readDeclaredPaths, resolveDigest, tryLogin } from "#workers/agent/images/registry-client.ts";
 
 const DIGEST = `sha256:${"a".repeat(64)}`;
 const SETTINGS = { mirrors: [], insecureHosts: [], noProxy: [] };
@@ -43,6 +43,34 @@ test("a node gets a registry token with the stored login, and reads an image's d
     reason: expect.stringContaining("davit registry login"),
   });
   expect([...manifestMethods]).toEqual(["HEAD"]);
+});
+
+test("a node reads where an image declares its data from the registry's index, manifest and configuration", async () => {
+  const parts = {
+    "manifests/18": {
+      manifests: [
+        { digest: "attestation", platform: { os: "unknown" } },
+        { digest: "amd64", platform: { os: "linux" } },
+      ],
+    },
+    "manifests/amd64": { config: { digest: "config" } },
+    "blobs/config": { config: { Volumes: { "/var/lib/postgresql/": {} } } },
+  };
+  const routes = Object.fromEntries(
+    Object.entries(parts).map(([part, json]) => [`/v2/db/${part}`, Response.json(json)]),
+  );
+  using server = Bun.serve({
+    hostname: "127.0.0.1",
+    port: 0,
+    routes,
+    fetch: () => new Response(null, { status: 404 }),
+  });
+  const pathsOf = (reference: string) => readDeclaredPaths(`${server.url.host}/db${reference}`, undefined, SETTINGS);
+  expect(await Promise.all([":18", ":amd64", ":19"].map(pathsOf))).toEqual([
+    ["/var/lib/postgresql"],
+    ["/var/lib/postgresql"],
+    [],
+  ]);
 });
 
 test("the path of an official image on Docker Hub starts with library", () => {

@@ -5,6 +5,7 @@ import addFormats from "ajv-formats";
 import { Ajv2020, type ValidateFunction } from "ajv/dist/2020.js";
 import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { composeStack, on } from "#test/fakes/backed-up-cluster.ts";
 import { startReceiver } from "#test/fakes/http-receiver.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
@@ -59,6 +60,7 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["GET", "/v1/standby/members"],
     ["POST", "/v1/standby/switch"],
     ["DELETE", "/v1/standby/n3"],
+    ["POST", "/v1/nodes/n2/adopt-folder", { path: "/srv/db" }],
     ["POST", "/v1/nodes/n2/confirm-dead"],
     ["POST", "/v1/unknown-hosts/n9/confirm-dead"],
     ["DELETE", "/v1/nodes/n2?force=1"],
@@ -344,6 +346,9 @@ describe("the published OpenAPI document", () => {
     const { volume, volumeReplica } = backend.model.state;
     for (const { id } of volume.values())
       volumeReplica.set(id, { id, volumeIds: [id], nodeId: asId("n3"), snapshotAtMs: 1_000 });
+    const cluster = clusterOf(backend.model.state);
+    const knownFolders = [{ nodeId: asId<"node">("n2"), nodeName: "n2", path: "/srv/db", directory: "first" }];
+    backend.model.state.cluster.set(cluster.id, { ...cluster, knownFolders });
     const seen = new Set<string>();
     for (const call of everyCall(startReceiver().url)) {
       const [method, path] = call;

@@ -131,6 +131,7 @@ export class HistoryCluster {
       checkFiles: async () => ({}),
       inspectImage: async () => ({ isPresent: true, volumes: [] }),
       findDatabases: async () => [],
+      inspectPlaces: async () => new Map(),
       prepareImage: async () => undefined,
       swapInStagedData: ({ id }, request) => this.disk(id).store.activate(request),
     };

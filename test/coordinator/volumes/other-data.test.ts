@@ -1,11 +1,11 @@
 // Tests that davit names a host's own Docker volume that has the name of one of the cluster's, and leaves it alone.
 
 import { expect, test } from "vitest";
-import { withExistingData } from "#api/handlers/volumes/existing-data.ts";
 import { asId } from "#core/base/ids.ts";
 import { restoreVolume } from "#core/commands/backups/volume-backups.ts";
 import { addNode } from "#core/commands/nodes/add-node.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { withFoundData } from "#core/commands/stacks/found-data.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
 import type { Volume } from "#core/model/records.ts";
@@ -88,7 +88,7 @@ test("a node's list from before its Docker volume existed does not let a new vol
   cluster.disk("n2").put("logs", ["from Compose"]);
   cluster.shop.world.availability(asId("n2"), "pause");
   const stack = stackOf("blog", [serviceOf("blog", "db", { replicas: 1, volume: "logs" })]);
-  const nodes = [cluster.shop.world.state.node.get("n2") ?? expect.fail("no node")];
-  await cluster.run(withExistingData([{ volume: "logs", dockerVolume: "logs", nodes }], deployStack(stack)));
+  const found = new Map([[asId<"node">("n2"), new Map([["logs", { directory: "old", hasFiles: true, writers: [] }]])]]);
+  await cluster.run(withFoundData(found, deployStack(stack)));
   expect(cluster.view("logs")).toMatchObject({ nodes: [], otherDataOn: ["n2"] });
 });

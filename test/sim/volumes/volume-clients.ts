@@ -62,6 +62,13 @@ export class SimVolumeClients implements VolumeClients {
       }),
     inspectImage: async () => ({ isPresent: true, volumes: [] }),
     findDatabases: async () => [],
+    // The model's hosts never lose a folder.
+    inspectPlaces: (node, paths) =>
+      this.#call(
+        node,
+        undefined,
+        () => new Map(paths.map((path) => [path, { directory: path, hasFiles: true, writers: [] }])),
+      ),
     prepareImage: (node) => this.#call(node, undefined, () => undefined),
     swapInStagedData: (node, request) =>
       this.#call(node, `activate ${request.volume} (${request.content.kind})`, (_, host) => {

@@ -141,6 +141,13 @@ const HANDLERS: {
     format: "json",
     handle: async ({ volumeStore }, { json }) => ({ found: await volumeStore.databases.find((await json()).places) }),
   },
+  inspectPlaces: {
+    format: "json",
+    handle: async ({ volumeStore }, { json }) => {
+      const { sources, withWriters } = await json();
+      return { found: await Promise.all(sources.map((source) => volumeStore.places.inspect(source, withWriters))) };
+    },
+  },
   activateVolume: {
     format: "json",
     handle: async ({ volumeStore }, { json }) => await volumeStore.activate(await json()),

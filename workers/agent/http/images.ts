@@ -31,10 +31,16 @@ export async function loadImage(
 
 export async function inspectImage(
   { engine, core }: HttpHandlerContext,
-  { image, containerId }: InspectImageRequest,
+  { image, containerId, asksRegistry = false }: InspectImageRequest,
 ): Promise<InspectImageResponse> {
   const reference = containerId === undefined ? image : (core.engineView.container(containerId)?.imageId ?? "");
   const found = reference === "" ? undefined : await engine.inspectImage(reference);
+  if (found === undefined && asksRegistry) {
+    const { readDeclaredPaths } = await import("../images/registry-client.ts");
+    const { registries = NO_REGISTRY_SETTINGS } = await engine.info();
+    const login = core.assignments.logins[registryOf(image)];
+    return { isPresent: false, volumes: await readDeclaredPaths(image, login, registries) };
+  }
   if (found === undefined) return { isPresent: false, volumes: [] };
   const repositoryOf = (name: string): string => `${registryOf(name)}/${repositoryPathOf(name)}`;
   const digest = found.repoDigests?.find((name) => repositoryOf(name) === repositoryOf(image))?.split("@")[1];

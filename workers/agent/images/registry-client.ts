@@ -1,6 +1,6 @@
 // Asks a registry for the digest of a tag, with a HEAD request. Docker's own endpoint for this downloads the manifest,
 // which counts against Docker Hub's pull limit. The client uses the engine's mirrors, proxy and certificates.
-// It also tries logins.
+// It also tries logins, and reads where an image declares its data.
 
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -8,6 +8,7 @@ import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { registryOf } from "#core/model/access/registry-key.ts";
 import { DIGEST_PATTERN } from "#core/model/services/image.ts";
 import { type LoginCheck, type ResolveImageResponse } from "#core/protocol/image-calls.ts";
+import { declaredPathsOf, jsonField } from "#images/config.ts";
 import type { RegistryLogin, RegistrySettings } from "#ports/container-engine.ts";
 import { repositoryPathOf, splitReference } from "../engine/image-reference.ts";
 
@@ -39,8 +40,28 @@ export async function resolveDigest(
   settings: RegistrySettings,
 ): Promise<ResolveImageResponse> {
   return await firstAnswer(registryOf(image), settings, async (send, endpoint) => ({
-    digest: await requestDigest(send, endpoint, image, endpoint.isMirror ? undefined : login),
+    digest: await requestDigest(send, endpoint, image, login),
   }));
+}
+
+/** Returns the paths of an image's VOLUME instructions, or none if the registry does not tell. It reads no layer. */
+export async function readDeclaredPaths(
+  image: string,
+  login: RegistryLogin | undefined,
+  settings: RegistrySettings,
+): Promise<readonly string[]> {
+  const answer = await firstAnswer(registryOf(image), settings, async (send, endpoint) => {
+    const read = async (kind: "manifests" | "blobs", reference: unknown): Promise<unknown> => {
+      const part = `${kind}/${String(reference)}`;
+      return await (await request(send, endpoint, { image, part, method: "GET" }, login)).json();
+    };
+    const top = await read("manifests", splitReference(image).tag);
+    const platforms = jsonField(top, "manifests");
+    const forLinux = Array.isArray(platforms) && platforms.find((one) => jsonField(one, "platform", "os") === "linux");
+    const manifest = forLinux === false ? top : await read("manifests", jsonField(forLinux, "digest"));
+    return { paths: declaredPathsOf(await read("blobs", jsonField(manifest, "config", "digest"))) };
+  });
+  return "paths" in answer ? answer.paths : [];
 }
 
 /** A login counts as refused only if the registry has asked for it, and then answers it with status 401 or 403. */
@@ -134,20 +155,32 @@ async function requestDigest(
   image: string,
   login: RegistryLogin | undefined,
 ): Promise<string> {
-  const path = repositoryPathOf(image);
-  const url = new URL(`/v2/${path}/manifests/${splitReference(image).tag}`, endpoint.url);
-  let response = await send(url, "HEAD", { accept: MANIFEST_TYPES });
+  const part = `manifests/${splitReference(image).tag}`;
+  const { headers } = await request(send, endpoint, { image, part, method: "HEAD" }, login);
+  const digest = headers.get("docker-content-digest") ?? "";
+  if (!DIGEST_PATTERN.test(digest)) throw new Error("its answer has no SHA-256 digest");
+  return digest;
+}
+
+/** Requests a manifest or a blob of the image's repository, and rejects unless the registry has it. */
+async function request(
+  send: Send,
+  endpoint: Endpoint,
+  { image, part, method }: { readonly image: string; readonly part: string; readonly method: "HEAD" | "GET" },
+  given: RegistryLogin | undefined,
+): Promise<Response> {
+  const [path, login] = [repositoryPathOf(image), endpoint.isMirror ? undefined : given];
+  const url = new URL(`/v2/${path}/${part}`, endpoint.url);
+  let response = await send(url, method, { accept: MANIFEST_TYPES });
   if (response.status === 401)
     response = await answerChallenge(send, endpoint, { challenge: response, path, login }, (authorization) =>
-      send(url, "HEAD", { accept: MANIFEST_TYPES, authorization }),
+      send(url, method, { accept: MANIFEST_TYPES, authorization }),
     );
   if (response.status === 404) throw new DavitError("not_found", "it has no such image");
   if (response.status === 401 || response.status === 403)
     throw new Error("access is denied; the image does not exist there, or you must log in with davit registry login");
   if (!response.ok) throw new Error(`it answered with status ${response.status}`);
-  const digest = response.headers.get("docker-content-digest") ?? "";
-  if (!DIGEST_PATTERN.test(digest)) throw new Error("its answer has no SHA-256 digest");
-  return digest;
+  return response;
 }
 
 /**

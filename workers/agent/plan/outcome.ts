@@ -7,6 +7,7 @@ import type { TaskAssignment } from "#core/model/assignments.ts";
 import { splitDigest } from "#core/model/services/image.ts";
 import { advanceRun, markStartFailed, endAttempt, isFinalState } from "./base/transitions.ts";
 import type { ImageInspection, Operation, Outcome, PlanInput, DescribePortOwner, TaskRun } from "./base/types.ts";
+import { withDataWait } from "./data-wait.ts";
 import { watchdogKillReason } from "./plan-lease.ts";
 import { startFailureReason } from "./reasons.ts";
 import { afterResize } from "./resize.ts";
@@ -28,6 +29,18 @@ export function applyOutcome(
   context: OutcomeContext,
 ): TaskRun {
   if (isFinalState(run.status.state)) return run;
+  const hasLooked = operation.kind === "create" || operation.kind === "start";
+  const looked = hasLooked ? withDataWait(run, outcome.ok ? outcome.dataWait : undefined, context.nowMs) : run;
+  return applyEngineOutcome(looked, assignment, operation, outcome, context);
+}
+
+function applyEngineOutcome(
+  run: TaskRun,
+  assignment: TaskAssignment,
+  operation: Operation,
+  outcome: Outcome,
+  context: OutcomeContext,
+): TaskRun {
   if (operation.kind === "resize") return afterResize(run, operation, outcome, context.nowMs);
   const isCurrentPostStart = operation.kind === "postStart" && operation.attempt === run.status.attempt;
   if (outcome.ok && isCurrentPostStart) return { ...run, postStarted: true };

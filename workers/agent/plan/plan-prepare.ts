@@ -227,7 +227,7 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
         return {
           kind: "rejected",
           cause: "volume",
-          reason: `volume ${name} is gone from ${nodeName}, where its data was: use its second copy (davit volume promote ${name}) or a backup (davit volume restore ${name}) if it has one. As a last resort, start with an empty volume: davit volume adopt ${name} --node ${nodeName}`,
+          reason: `volume ${name} is gone from ${nodeName}, where its data was: mount Docker's disk if that is missing. Otherwise use its second copy (davit volume promote ${name}) or a backup (davit volume restore ${name}) if it has one. As a last resort, start with an empty volume: davit volume adopt ${name} --node ${nodeName}`,
         };
       }
       return (

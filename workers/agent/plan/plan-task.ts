@@ -24,6 +24,7 @@ import {
 } from "./base/types.ts";
 import { endAttemptOnExit } from "./container-exit.ts";
 import { containerRequest, HOSTNAME_LABEL } from "./container-request.ts";
+import { nextDataLookMs } from "./data-wait.ts";
 import { planIgnoredSignal } from "./ignored-signal.ts";
 import { otherWriterReason, withImageVolumes } from "./image-volumes.ts";
 import { initialRun } from "./initial-run.ts";
@@ -238,6 +239,8 @@ function planRunning(
       operations: [stopOperation(taskId, outdatedContainer, "a later attempt replaces it", assignment.container)],
       isConverged: false,
     };
+  const lookAtMs = nextDataLookMs(run, input.nowMs);
+  if (lookAtMs !== undefined) return { run, operations: [], isConverged: true, wakeAtMs: lookAtMs };
   const plan = planAttempt(input, assignment, withImageVolumes(run, currentContainer(run, containers)), containers);
   if (plan.operations.length > 0) return plan;
   const [oldContainer] = oldContainers(plan.run ?? run, containers, 1);

@@ -21,7 +21,7 @@ import { findBridgeMismatch } from "../engine/bridge-options.ts";
 import { RESOLV_CONF } from "../engine/create-body.ts";
 import { splitReference } from "../engine/image-reference.ts";
 import { readLastLogLines } from "../engine/run-command.ts";
-import { BRIDGE, type ImageInspection, type Operation, type Outcome } from "../plan/base/types.ts";
+import { BRIDGE, type DataWait, type ImageInspection, type Operation, type Outcome } from "../plan/base/types.ts";
 import type { ConfigStore } from "../state/config-store.ts";
 import type { SecretStore } from "../state/secret-store.ts";
 import type { EngineView } from "./engine-view.ts";
@@ -70,6 +70,8 @@ export type ExecuteContext = {
    * Otherwise records that the task is about to use the volumes.
    */
   readonly checkAndRecordVolumeUse: (taskId: TaskId) => Promise<void>;
+  /** Returns why the task must wait for its data. */
+  readonly findDataWait: (taskId: TaskId) => Promise<DataWait | undefined>;
   readonly checkData: (taskId: TaskId) => Promise<DataCheck | undefined> | undefined;
   /**
    * If the task has a lease (a time-limited right to run), sets the container's parent cgroup to one that the host's
@@ -248,6 +250,8 @@ async function runContainerOperation(
   const { engine, view, flushRunRecords, mayStart } = context;
   switch (operation.kind) {
     case "create": {
+      const dataWait = await context.findDataWait(operation.taskId);
+      if (dataWait !== undefined) return { ok: true, dataWait };
       await flushRunRecords();
       const { name, labels } = operation.request;
       const containerId = await createContainer(context, await context.withCgroup(operation.request));
@@ -262,10 +266,7 @@ async function runContainerOperation(
         if (view.container(operation.containerId)?.state !== "created" || !mayStart(operation.taskId))
           return { ok: true };
       }
-      await context.checkAndRecordVolumeUse(operation.taskId);
-      await context.restoreSecrets(operation.taskId);
-      await view.startAndInspect(operation.containerId);
-      return { ok: true };
+      return await start(context, operation);
     case "resize":
       await flushRunRecords();
       await engine.updateContainer(operation.containerId, operation.resources, operation.memorySwapBytes);
@@ -283,6 +284,15 @@ async function runContainerOperation(
       view.delete(operation.containerId);
       return { ok: true };
   }
+}
+
+async function start(context: ExecuteContext, { taskId, containerId }: OperationOf<"start">): Promise<Outcome> {
+  const dataWait = await context.findDataWait(taskId);
+  if (dataWait !== undefined) return { ok: true, dataWait };
+  await context.checkAndRecordVolumeUse(taskId);
+  await context.restoreSecrets(taskId);
+  await context.view.startAndInspect(containerId);
+  return { ok: true };
 }
 
 async function inspectImage(context: ExecuteContext, reference: string, pulledAtMs?: number): Promise<ImageInspection> {

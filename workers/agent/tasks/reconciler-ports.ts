@@ -10,6 +10,7 @@ import type { Watchdog } from "../fence/task-fence.ts";
 import type { DescribePortOwner, PlanInput, Pool } from "../plan/base/types.ts";
 import type { DataWatch } from "../volumes/data-watch.ts";
 import type { SentFilesStore } from "../volumes/sent-files/sent-files-store.ts";
+import type { DataChecks } from "./data-check.ts";
 import type { FetchImage, StoredFolders } from "./execute.ts";
 import type { LogStore } from "./log-saver.ts";
 
@@ -53,6 +54,8 @@ export type ReconcilerPorts = {
   readonly makeRoom?: ((isFull?: boolean) => Promise<void>) | undefined;
   /** The uploaded folders that tasks mount and that are too large for configs. Absent if the node cannot store them. */
   readonly folders?: StoredFolders | undefined;
+  /** Called before a task's container is created or started. If absent, no task waits for its data. */
+  readonly dataChecks?: DataChecks | undefined;
   /**
    * Called before a task's container starts: checks that the task may use its volumes, and records that use. If absent,
    * nothing is checked.

@@ -15,6 +15,7 @@ import type { TaskFence } from "../fence/task-fence.ts";
 import {
   type AgentPlan,
   type ConnectionCount,
+  type DataWait,
   describeOperation,
   type Operation,
   type Outcome,
@@ -32,6 +33,7 @@ import type { AssignmentStore } from "../state/assignment-store.ts";
 import type { ConfigStore } from "../state/config-store.ts";
 import type { RunStore } from "../state/run-store.ts";
 import type { SecretStore } from "../state/secret-store.ts";
+import { findDataWait } from "./data-check.ts";
 import type { EngineView } from "./engine-view.ts";
 import { execute, writeSentFiles } from "./execute.ts";
 import { FutilePulls } from "./futile-pulls.ts";
@@ -286,6 +288,7 @@ export class Reconciler {
         mayStart: (taskId) => this.#mayStart(taskId),
         restoreSecrets: (taskId) => this.#restoreSecrets(taskId),
         checkAndRecordVolumeUse: (taskId) => this.#prepareTaskStart(taskId),
+        findDataWait: (taskId) => this.#findDataWait(taskId),
         checkData: (taskId) => this.#checkData(taskId),
         withCgroup: (request) => this.#withCgroup(request),
         flushRunRecords: () => this.#context.runs.flush(),
@@ -307,6 +310,13 @@ export class Reconciler {
     const { assignments, secrets } = this.#context;
     const assignment = assignments.tasks.get(taskId);
     if (assignment !== undefined) await secrets.restoreMountFiles(assignment.container);
+  }
+
+  async #findDataWait(taskId: TaskId): Promise<DataWait | undefined> {
+    const { assignments, dataChecks } = this.#context;
+    const assignment = assignments.tasks.get(taskId);
+    if (dataChecks === undefined || assignment === undefined || assignments.node === undefined) return undefined;
+    return await findDataWait(dataChecks, assignments.node, assignment);
   }
 
   async #prepareTaskStart(taskId: TaskId): Promise<void> {

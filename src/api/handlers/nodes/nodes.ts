@@ -8,6 +8,7 @@ import { checkRecordVersion } from "#core/commands/base/change-set.ts";
 import { withDangers } from "#core/commands/base/command.ts";
 import { ifUnchanged } from "#core/commands/base/if-match.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
+import { adoptFolder } from "#core/commands/nodes/adopt-folder.ts";
 import { requestEdgeUpgrade } from "#core/commands/nodes/edge-upgrades.ts";
 import { openInvitationsOf, revokeInvitation } from "#core/commands/nodes/invitations.ts";
 import { drainDangers, removalDangers } from "#core/commands/nodes/leaving-dangers.ts";
@@ -95,6 +96,10 @@ function nodeRecordHandlers(deps: ApiDependencies) {
       const confirm = confirmDead({ ref: id, isConnected });
       const command = ifUnchanged(name, ifMatch, (state) => state.node.get(id), confirm);
       return toNodeView(deps, (await mutate(deps, actor, "node.confirm_dead", command)).result);
+    },
+    "POST /v1/nodes/{ref}/adopt-folder": async ({ params, body, actor }) => {
+      const command = adoptFolder(findNode(deps, params.ref).id, body.path);
+      return toNodeView(deps, (await mutate(deps, actor, "node.adopt_folder", command)).result);
     },
     "POST /v1/unknown-hosts/{ref}/confirm-dead": async ({ params, actor }) => {
       await mutate(deps, actor, "node.confirm_dead", confirmUnknownHostDead(params.ref));

@@ -41,6 +41,7 @@ import {
   tasksOf,
 } from "../../views/services/service-views.ts";
 import { withImageDigests } from "../images/image-digests.ts";
+import { withImagePaths } from "../images/image-paths.ts";
 import { logStream } from "../logs/log-stream.ts";
 import { withCurrentListeners } from "./current-listeners.ts";
 import { withSharedDatabases } from "./shared-databases.ts";
@@ -114,14 +115,16 @@ function writeHandlers(deps: ApiDependencies) {
       // commit, because the new replicas get their volumes right after the commit.
       const warnings = keptReplicaDataWarnings(state, specOf(state, findService(deps, ref)), body.replicas);
       const command = scaleService({ ref, ifMatch, replicas: body.replicas });
-      const checked = await withSharedDatabases(deps.backend, command, query);
+      const checked = await withSharedDatabases(deps.backend, command, query, [findService(deps, ref).name]);
       const { result } = await mutate(deps, actor, "service.scale", checked);
       return { ...toView(deps, result), ...(warnings.length > 0 && { warnings }) };
     },
     "POST /v1/services/{ref}/update": async ({ params, query, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.update", params.ref);
       const { command } = await withImageDigests(deps.backend, updateService({ ref, ifMatch, patch: body }));
-      const checked = await withSharedDatabases(deps.backend, command, query);
+      const checked = await withSharedDatabases(deps.backend, await withImagePaths(deps.backend, command), query, [
+        findService(deps, ref).name,
+      ]);
       return toView(deps, (await mutate(deps, actor, "service.update", checked)).result);
     },
     "POST /v1/services/{ref}/rollback": async ({ params, body, actor, ifMatch }) => {
@@ -177,7 +180,12 @@ function wholeSpecHandlers(deps: ApiDependencies) {
       spec.stack === undefined ? change : withLifetime({ name: spec.stack, volumes }, undefined, change);
     const command = await withCurrentListeners(deps.backend, [spec], withExpiry);
     const resolved = await withImageDigests(deps.backend, command, { pull: query.pull });
-    const checked = await withSharedDatabases(deps.backend, resolved.command, query);
+    const checked = await withSharedDatabases(
+      deps.backend,
+      await withImagePaths(deps.backend, resolved.command),
+      query,
+      [spec.name],
+    );
     const { result } = await mutate(deps, actor, action, checked, spec.name);
     const warnings = [...result.warnings, ...resolved.warnings];
     return { ...toView(deps, findService(deps, spec.name)), ...(warnings.length > 0 && { warnings }) };

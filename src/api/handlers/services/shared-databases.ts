@@ -3,6 +3,7 @@
 
 import type { Danger } from "#core/base/errors.ts";
 import { type Command, withDangers } from "#core/commands/base/command.ts";
+import { setFirstReplicaOnly, startsOneAfterTheOther } from "#core/commands/services/first-replica.ts";
 import { foldersWithOverlap } from "#core/commands/warnings/shared-volumes.ts";
 import {
   type CommonData,
@@ -24,13 +25,15 @@ type Search<Result> = {
   readonly hintFor: (data: CommonData) => string;
 };
 
+/** `names` are the services that the request is about. */
 export function withSharedDatabases<Result>(
   backend: Backend,
   command: Command<Result>,
   query: Query,
+  names: readonly string[],
 ): Promise<Command<Result>> {
   return withFoundDatabases(backend, command, query, {
-    findShared: (before, after) => [...dataWithMoreWriters(before, after), ...foldersWithOverlap(before, after)],
+    findShared: (before, after) => [...dataWithMoreWriters(before, after, names), ...foldersWithOverlap(before, after)],
     describeTasks: ({ service, spec, twin }) =>
       twin === undefined
         ? `${mostTasksOf(spec) > 1 ? `${mostTasksOf(spec)} replicas` : "the old and the new task"} of ${service.name}`
@@ -64,18 +67,48 @@ async function withFoundDatabases<Result>(
   { allowSharedDatabase }: Query,
   { findShared, describeTasks, hintFor }: Search<Result>,
 ): Promise<Command<Result>> {
-  if (allowSharedDatabase === true) return command;
-  const shared = backend.dryRun((state, context) => {
+  const { shared, unknown } = backend.dryRun((state, context) => {
     const outcome = command(state, context);
-    return { ...outcome, result: findShared(state, stateAfter(state, outcome.changes), outcome.result) };
+    const after = stateAfter(state, outcome.changes);
+    const all = findShared(state, after, outcome.result);
+    return { ...outcome, result: { shared: all, unknown: all.filter((data) => startsOneAfterTheOther(after, data)) } };
   });
   if (shared.length === 0) return command;
+  if (allowSharedDatabase === true) return withReplicas(command, shared, []);
   await backend.lookForDatabases(shared);
-  const dangers = shared.flatMap((data): readonly Danger[] => {
-    const database = describeDatabase(data, (id, place) => backend.knownDatabase(id, place));
-    if (database === undefined) return [];
-    const message = `it is not safe to run ${describeTasks(data)} on ${database}: two servers on the same files lose writes`;
-    return [{ kind: "shared_database", subject: data.service.name, message, hint: hintFor(data) }];
+  const found = shared.flatMap((data) => {
+    const database =
+      describeDatabase(data, (id, place) => backend.knownDatabase(id, place)) ??
+      data.service.firstReplicaOnly?.database;
+    return database === undefined ? [] : { data, database };
   });
-  return withDangers(command, () => dangers);
+  const dangers = found.map(({ data, database }): Danger => {
+    const message = `it is not safe to run ${describeTasks(data)} on ${database}: two servers on the same files lose writes`;
+    return { kind: "shared_database", subject: data.service.name, message, hint: hintFor(data) };
+  });
+  return withDangers(
+    withReplicas(
+      command,
+      found.map(({ data }) => data),
+      unknown,
+    ),
+    () => dangers,
+  );
+}
+
+/** The commit has consent to the databases in `agreed`. Nobody knows yet what the places in `unknown` will hold. */
+function withReplicas<Result>(
+  command: Command<Result>,
+  agreed: readonly CommonData[],
+  unknown: readonly CommonData[],
+): Command<Result> {
+  return (state, context) => {
+    const outcome = command(state, context);
+    const changes = [...stateAfter(state, outcome.changes).service.values()].flatMap((service) => {
+      const isAmong = (all: readonly CommonData[]): boolean => all.some((data) => data.service.name === service.name);
+      if (isAmong(agreed)) return setFirstReplicaOnly(service, undefined);
+      return isAmong(unknown) ? setFirstReplicaOnly(service, {}) : [];
+    });
+    return { ...outcome, changes: [...outcome.changes, ...changes] };
+  };
 }

@@ -28,7 +28,8 @@ import { serviceViews } from "../../views/services/service-views.ts";
 import { withUpdateOrders } from "../../views/services/update-orders.ts";
 import { encryptSecrets } from "../access/secrets.ts";
 import { withImageDigests } from "../images/image-digests.ts";
-import { checkNotInUse, findExistingData, withExistingData } from "../volumes/existing-data.ts";
+import { withImagePaths } from "../images/image-paths.ts";
+import { withExistingData } from "../volumes/existing-data.ts";
 import { withCurrentListeners } from "./current-listeners.ts";
 import { withSharedDatabases } from "./shared-databases.ts";
 
@@ -102,8 +103,6 @@ function deployHandler(
         ? deployPartOfStack(spec, values)
         : deployStack(spec, values, query.keepServices?.split(","));
     const isDryRun = query.dryRun === true;
-    const { existingData, warnings: dataWarnings } = await findExistingData(deps, actor, spec.volumes, isDryRun);
-    if (!isDryRun) await checkNotInUse(deps, actor, existingData);
     const incompleteImages = new Set(spec.services.some(hasAssets) ? await findIncompleteImages(deps, name) : []);
     const guardedDeploy = ifStackUnchanged(
       name,
@@ -114,20 +113,16 @@ function deployHandler(
         withProject(body, query.partial === true, (state, context) =>
           deploy(state, { ...context, source, incompleteImages, isDryRun }),
         ),
-        existingData.map(({ volume }) => volume),
       ),
     );
     const { command: resolved, warnings: imageWarnings } = await withImageDigests(
       backend,
-      await withCurrentListeners(
-        backend,
-        spec.services,
-        withUpdateOrders(backend.world(), withExistingData(existingData, guardedDeploy)),
-        isDryRun,
-      ),
+      await withCurrentListeners(backend, spec.services, withUpdateOrders(backend.world(), guardedDeploy), isDryRun),
       { pull: query.pull, isDeployment: true },
     );
-    const command = await withSharedDatabases(backend, resolved, query);
+    const { command: placed, warnings: dataWarnings } = await withExistingData(deps, actor, resolved, isDryRun);
+    const names = spec.services.map((service) => service.name);
+    const command = await withSharedDatabases(backend, await withImagePaths(backend, placed), query, names);
     const warnings = [...imageWarnings, ...dataWarnings];
     if (isDryRun) {
       const { index: _indexAfterDeploy, expiresAtMs, ...planned } = planOf(backend, command);

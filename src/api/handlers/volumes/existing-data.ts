@@ -1,170 +1,121 @@
-// Finds the new volumes of a deployment whose name a Docker volume with files already has on a node, such as one from
-// Docker Compose. Their services get that data, instead of starting empty on another node.
+// Asks the nodes what they have in the volumes and host folders that a command newly gives to services. The core then
+// decides where those run, and what is a danger.
 
 import { confinementOfScopes } from "#auth/roles.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import type { Command } from "#core/commands/base/command.ts";
-import { keptDataWarning } from "#core/commands/volumes/kept-volumes.ts";
-import { pinOf } from "#core/facts/volumes/copies.ts";
-import { volumeExists } from "#core/facts/volumes/removed-volumes.ts";
-import { uncopyableReason } from "#core/facts/volumes/volume-transfers.ts";
+import type { DeployResult } from "#core/commands/stacks/deploy-stack.ts";
+import { withFoundData } from "#core/commands/stacks/found-data.ts";
+import { withOtherWriters } from "#core/commands/volumes/other-writers.ts";
+import { sourcesToInspect } from "#core/facts/stacks/data-needs.ts";
 import { stateAfter } from "#core/model/draft-state.ts";
 import type { Node } from "#core/model/records.ts";
-import type { VolumeSpec } from "#core/model/services/service-spec.ts";
-import { putPin } from "#core/volumes/copy-list.ts";
-import { observe } from "#core/volumes/observe.ts";
+import type { PlaceFacts } from "#core/model/volumes/known-folder.ts";
+import { isHostPath } from "#core/protocol/cluster-backup-calls.ts";
 import { answerWithin } from "../../backend/answer-within.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 
-/** For a node without whose answer the deployment goes on. */
+/** For a node without whose answer the command goes on. */
 const ANSWER_TIMEOUT_MS = 3_000;
-/** A deployment fails without such an answer, so a busy node gets time. */
+/** A command fails without such an answer, so a busy node gets time. */
 const CHECK_TIMEOUT_MS = 20_000;
 
-/** `volume` is the declared name. `dockerVolume` differs from it if each replica has its own volume. */
-export type ExistingData = {
-  readonly volume: string;
-  readonly dockerVolume: string;
-  readonly nodes: readonly Node[];
-};
+type Places = ReadonlyMap<string, PlaceFacts>;
+/** The command fails unless a working node answers about `awaited`. */
+type Question = { readonly verb: string; readonly sources: readonly string[]; readonly awaited: readonly string[] };
 
-/**
- * Call it before the deployment, because its tasks create Docker volumes with these names. Unless it is a dry run, it
- * rejects if a working node does not answer. The warnings name the data, and the nodes that could not be asked.
- */
-export async function findExistingData(
+/** Unless it is a dry run, it rejects if a working node does not answer. The warnings name the nodes that are away. */
+export async function withExistingData<Result extends DeployResult>(
   deps: ApiDependencies,
   actor: Actor,
-  volumes: readonly VolumeSpec[],
+  deploy: Command<Result>,
   isDryRun: boolean,
-): Promise<{ readonly existingData: readonly ExistingData[]; readonly warnings: readonly string[] }> {
-  const { state } = deps.backend.world();
-  const candidates = volumes
-    .filter((volume) => !volume.external && uncopyableReason(volume) === undefined && !volumeExists(state, volume.name))
-    .map(({ name, perReplica }) => ({ volume: name, dockerVolume: perReplica === true ? `${name}.1` : name }))
-    .filter(
-      ({ dockerVolume }) =>
-        !state.volumeDeletion.has(dockerVolume) && keptDataWarning(state, dockerVolume) === undefined,
-    );
-  if (candidates.length === 0) return { existingData: [], warnings: [] };
-  const names = candidates.map(({ dockerVolume }) => dockerVolume);
-  // Compose has no Docker volume for a local path, so nothing is missed there.
-  const named = candidates
-    .map(({ volume }) => volume)
-    .filter((name) => volumes.some((spec) => spec.name === name && spec.folder === undefined));
-  const nodes = [...state.node.values()].filter(({ confirmedDeadAtMs }) => confirmedDeadAtMs === undefined);
-  const found = await Promise.all(
-    nodes.map((node) => volumesOn(deps, actor, node, names, !isDryRun && named.length > 0)),
-  );
-  const existingData = candidates.flatMap((candidate) => {
-    const withData = nodes.filter((_, index) => found[index]?.includes(candidate.dockerVolume));
-    return withData.length === 0 ? [] : { ...candidate, nodes: withData };
+): Promise<{ readonly command: Command<Result>; readonly warnings: readonly string[] }> {
+  const { sources, awaited } = deps.backend.dryRun((state, context) => {
+    const outcome = deploy(state, context);
+    return { ...outcome, result: sourcesToInspect(state, stateAfter(state, outcome.changes), outcome.result.stack) };
   });
-  const unasked = nodes.filter((_, index) => found[index] === undefined);
-  return { existingData, warnings: [...existingData.map(existingDataWarning), ...unaskedWarnings(unasked, named)] };
-}
-
-function unaskedWarnings(nodes: readonly Node[], volumes: readonly string[]): readonly string[] {
-  if (nodes.length === 0 || volumes.length === 0) return [];
-  const names = nodes.map(({ name }) => name).sort();
-  const use = `davit volume use ${volumes.length === 1 ? volumes.join() : "VOLUME"} --node ${names.length === 1 ? names.join() : "NODE"}`;
-  return [
-    `${names.join(", ")} could not be asked for a Docker volume ${volumes.join(" or ")}, so the service starts without any data that is there. To use such data, run ${use} when the node is back`,
-  ];
-}
-
-/** Rejects unless each node confirms that no container still writes to its data. */
-export async function checkNotInUse(
-  deps: ApiDependencies,
-  actor: Actor,
-  existing: readonly ExistingData[],
-): Promise<void> {
-  // One volume at a time, because a token may have only a few streams on each node.
-  for (const { dockerVolume, nodes } of existing)
-    await Promise.all(nodes.map((node) => checkOnNode(deps, actor, node, dockerVolume)));
-}
-
-async function checkOnNode(
-  { backend, options, nodeStreamLimits }: ApiDependencies,
-  actor: Actor,
-  node: Node,
-  name: string,
-): Promise<void> {
-  const check = nodeStreamLimits.during(actor, node, () => backend.checkOldData(node.id, name));
-  const timeout = new Error(`it did not answer within ${CHECK_TIMEOUT_MS / 1_000} s`);
-  const failure = check.catch((error: unknown) => error);
-  const error = await answerWithin(options.clock, CHECK_TIMEOUT_MS, failure, timeout);
-  const refusal = error instanceof DavitError ? error : undefined;
-  // Agents of earlier releases may lack the check, and such deployments worked with them.
-  if (error === undefined || refusal?.code === "not_supported") return;
-  if (refusal?.code !== "conflict")
-    throw new DavitError(
-      "unavailable",
-      `cannot deploy: cannot check whether a container on ${node.name} uses the Docker volume ${name}: ${reasonOf(error)}`,
-      {
-        hint: "run the command again. If it fails again, davit status shows what is wrong with the node",
-      },
-    );
-  // The node's reason can name a container of somebody else.
-  if (confinementOfScopes(actor.scopes) !== undefined)
-    throw new DavitError("conflict", `cannot deploy: the Docker volume ${name} on ${node.name} cannot be used`, {
-      hint: "give the volume another name, or ask an administrator to deploy the stack once",
-    });
-  throw new DavitError("conflict", `cannot deploy: ${refusal.message}`, { hint: refusal.hint });
-}
-
-/** Lists the data as foreign copies of the volumes that the command creates. */
-export function withExistingData<Result>(existing: readonly ExistingData[], command: Command<Result>): Command<Result> {
-  return (state, context) => {
-    const outcome = command(state, context);
-    const pins = outcome.changes.flatMap((change) => {
-      if (change.op !== "put" || change.kind !== "volume" || state.volume.has(change.record.id)) return [];
-      const { id, name } = change.record;
-      const nodeIds = existing.find(({ dockerVolume }) => dockerVolume === name)?.nodes.map((node) => node.id);
-      return nodeIds === undefined
-        ? []
-        : putPin(observe(pinOf(stateAfter(state, outcome.changes), id), { kind: "foreign", nodeIds }));
-    });
-    return { ...outcome, changes: [...outcome.changes, ...pins] };
+  if (sources.length === 0) return { command: deploy, warnings: [] };
+  const nodes = [...deps.backend.world().state.node.values()].filter((node) => node.confirmedDeadAtMs === undefined);
+  const found = await askNodes(deps, actor, nodes, { verb: "deploy", sources, awaited: isDryRun ? [] : awaited });
+  const unasked = nodes.filter(({ id }) => !found.has(id)).map(({ name }) => name);
+  return {
+    command: withoutForeignNames(actor, withFoundData(found, deploy)),
+    warnings: unasked.length === 0 ? [] : unaskedWarnings(unasked.sort(), awaited),
   };
 }
 
-function existingDataWarning({ volume, dockerVolume: name, nodes }: ExistingData): string {
-  const names = nodes.map((node) => node.name).sort();
-  const start = `a Docker volume ${name} already exists on ${names.join(", ")}`;
-  const use = `davit volume use ${name} --node ${names.length === 1 ? names.join() : "NODE"}`;
-  if (volume !== name)
-    return `${start}. Only a task there gets its data. To use that data, run ${use} once the service has started`;
-  return names.length === 1
-    ? `${start}. The service gets that data, and runs there`
-    : `${start}. The service gets the data of one of them. To choose, run ${use}`;
+/** For `adopt` and `use`, which give services what `node` has in these volumes. */
+export async function withWritersChecked<Result>(
+  deps: ApiDependencies,
+  actor: Actor,
+  { node, volumes }: { readonly node: Node; readonly volumes: readonly string[] },
+  command: Command<Result>,
+): Promise<Command<Result>> {
+  const found = await askNodes(deps, actor, [node], { verb: "use that data", sources: volumes, awaited: volumes });
+  return withoutForeignNames(actor, withOtherWriters(found, command));
 }
 
-/** Returns those of the volumes that have files on the node, or undefined if it cannot be asked. */
-async function volumesOn(
+/** A confined token may neither learn the name of somebody else's container, nor agree to share its files. */
+function withoutForeignNames<Result>({ scopes }: Actor, command: Command<Result>): Command<Result> {
+  if (confinementOfScopes(scopes) === undefined) return command;
+  return (state, context) => {
+    const outcome = command(state, context);
+    const danger = outcome.dangers?.find(({ kind }) => kind === "data_in_use");
+    if (danger === undefined) return outcome;
+    throw new DavitError("conflict", `cannot use ${danger.subject}: it is in use on its node`, {
+      hint: "give it another name, or ask an administrator to run this command once",
+    });
+  };
+}
+
+function unaskedWarnings(nodes: readonly string[], awaited: readonly string[]): readonly string[] {
+  const { folders = [], volumes = [] } = Object.groupBy(awaited, (one) => (isHostPath(one) ? "folders" : "volumes"));
+  const node = nodes.length === 1 ? nodes.join() : "NODE";
+  const describe = (places: string, remedy: string): string =>
+    `${nodes.join(", ")} could not be asked for ${places}, so the service starts without any data that is there. To use such data, ${remedy} when the node is back`;
+  const use = `run davit volume use ${volumes.length === 1 ? volumes.join() : "VOLUME"} --node ${node}`;
+  return [
+    ...(volumes.length === 0 ? [] : [describe(`a Docker volume ${volumes.join(" or ")}`, use)]),
+    ...(folders.length === 0 ? [] : [describe(folders.join(" or "), `add the constraint node.hostname == ${node}`)]),
+  ];
+}
+
+async function askNodes(
+  deps: ApiDependencies,
+  actor: Actor,
+  nodes: readonly Node[],
+  question: Question,
+): Promise<ReadonlyMap<NodeId, Places>> {
+  const answers = await Promise.all(nodes.map((node) => askNode(deps, actor, node, question)));
+  return new Map(nodes.flatMap(({ id }, index) => (answers[index] === undefined ? [] : [[id, answers[index]]])));
+}
+
+/** Returns undefined if the node cannot be asked. */
+async function askNode(
   { backend, options, nodeStreamLimits }: ApiDependencies,
   actor: Actor,
   node: Node,
-  names: readonly string[],
-  needsAnswers: boolean,
-): Promise<readonly string[] | undefined> {
+  { verb, sources, awaited }: Question,
+): Promise<Places | undefined> {
   const isReady = (): boolean => backend.world().presence.get(node.id) === "ready";
   if (!isReady()) return undefined;
   // An edge node stays ready while its link is down.
-  const mustAnswer = needsAnswers && node.edge === undefined && node.availability === "active";
+  const mustAnswer = awaited.length > 0 && node.edge === undefined && node.availability === "active";
   const timeoutMs = mustAnswer ? CHECK_TIMEOUT_MS : ANSWER_TIMEOUT_MS;
   const request = nodeStreamLimits
-    .during(actor, node, () => backend.missingVolumes(node.id, names, "or empty"))
+    .during(actor, node, () => backend.findData(node.id, sources))
     .catch((error: unknown) => ({ error }));
   const timeout = { error: new Error(`it did not answer within ${timeoutMs / 1_000} s`) };
   const answer = await answerWithin(options.clock, timeoutMs, request, timeout);
-  if (!("error" in answer)) return names.filter((name) => !answer.includes(name));
-  const isTooOld = answer.error instanceof DavitError && answer.error.code === "not_supported";
-  if (!mustAnswer || isTooOld || !isReady()) return undefined;
+  // An agent that is not upgraded yet cannot look into folders.
+  if (!("error" in answer)) return answer.size === 0 ? undefined : answer;
+  if (!mustAnswer || !isReady()) return undefined;
   throw new DavitError(
     "unavailable",
-    `cannot deploy: cannot check whether ${node.name} already has data for ${names.join(", ")}: ${reasonOf(answer.error)}`,
-    { hint: `run the command again. To deploy without that node, first run davit node pause ${node.name}` },
+    `cannot ${verb}: cannot check whether ${node.name} already has data for ${awaited.join(", ")}: ${reasonOf(answer.error)}`,
+    { hint: `run the command again. To go on without that node, first run davit node pause ${node.name}` },
   );
 }

@@ -27,6 +27,7 @@ import type { Actor } from "../../server/context.ts";
 import { planOf } from "../../server/dangers.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { switchesWithField, volumeView } from "../../views/volumes/volume-views.ts";
+import { withWritersChecked } from "./existing-data.ts";
 
 export function recoveryHandlers(deps: ApiDependencies) {
   const { backend } = deps;
@@ -50,7 +51,11 @@ export function recoveryHandlers(deps: ApiDependencies) {
       const checked = withDangers(forget, (state) =>
         targetNode ? unmetConstraintDangers(state, volume, targetNode) : [],
       );
-      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), checked);
+      const volumes = [...new Set([name, ...relatedVolumes.map((related) => related.name)])];
+      const guarded = targetNode
+        ? await withWritersChecked(deps, actor, { node: targetNode, volumes }, checked)
+        : checked;
+      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), guarded);
       const { result } = await mutate(deps, actor, "volume.forget", command);
       if (node === undefined) await replaceStaleDataWithEmpty(deps, actor, result);
       return volumeView(backend.world().state, result);
@@ -84,7 +89,8 @@ function useHandler(
     if (originalName !== undefined) requireStackAccess(deps, actor, "volume.use", find(originalName).stack);
     if (node !== undefined && !dryRun) await keepDataOnDownNode(deps, { actor, ifMatch }, find(id), node);
     const names = [...backend.world().state.volume.values()].map((volume) => volume.name);
-    const nodeId = nodeWithStaleData(backend.world(), { ref: id, node }).id;
+    const target = nodeWithStaleData(backend.world(), { ref: id, node });
+    const { id: nodeId } = target;
     const missing = await backend.missingVolumes(nodeId, names);
     const use = useVolumeData({
       ref: id,
@@ -104,7 +110,9 @@ function useHandler(
       const { switchesWith: _onAllNodes, ...view } = volumeView(state, find(backend.dryRun(command).id));
       return { ...view, ...switchesWithField(state, find(id), [nodeId]) };
     }
-    const { result } = await mutate(deps, actor, "volume.use", command);
+    const volumes = volumesToSwitch(backend.world().state, find(id), nodeId).map((volume) => volume.name);
+    const guarded = await withWritersChecked(deps, actor, { node: target, volumes }, command);
+    const { result } = await mutate(deps, actor, "volume.use", guarded);
     return volumeView(backend.world().state, result);
   };
 }

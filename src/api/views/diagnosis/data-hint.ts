@@ -17,6 +17,7 @@ import {
   folderPinsOf,
 } from "#core/facts/volumes/host-folders.ts";
 import { imageVolumePinsOf } from "#core/facts/volumes/image-volumes.ts";
+import { adoptCommand, findKnownFolder } from "#core/facts/volumes/known-folders.ts";
 import { leavingAdvice, placeOf } from "#core/facts/volumes/local-data.ts";
 import { volumeNames } from "#core/facts/volumes/per-replica-volumes.ts";
 import { earlierDataNodesOf } from "#core/facts/volumes/removed-volumes.ts";
@@ -26,7 +27,7 @@ import { isOnlyReplicaLeft } from "#core/facts/volumes/volume-replicas.ts";
 import { servicesMounting } from "#core/facts/volumes/volume-users.ts";
 import type { Service, Task, Volume } from "#core/model/records.ts";
 import type { FolderPin } from "#core/model/volumes/volume-pin.ts";
-import type { World, State } from "#core/model/world.ts";
+import { type State, volumeByName, type World } from "#core/model/world.ts";
 import { unavailableFolders } from "#core/place/place.ts";
 import { targetNodeProblem } from "#core/place/volume-move.ts";
 import { recoveryAdvice, type RecoveryContext } from "#core/volumes/data-advice.ts";
@@ -38,10 +39,35 @@ export function taskUnavailableVolumeHint(world: World, nowMs: number, task: Tas
   if (task === undefined) return undefined;
   const [service, template] = [world.state.service.get(task.serviceId), templateOf(world.state, task)];
   if (service === undefined || template === undefined) return undefined;
+  if (service.firstReplicaOnly?.database !== undefined && task.slot > 1)
+    return `keep one replica: run davit service scale ${service.name}=1, and correct the Compose file. If the program can share its files, run that command with the number of replicas that you want, and agree`;
   return (
+    dataObstacleHint(world, nowMs, task) ??
     unavailableVolumeHint(world, nowMs, service, volumeNames(template, task.slot)) ??
     unavailableFolderHint(world, { ...task, template })
   );
+}
+
+/** Whether the task's agent holds it back, and no user has adopted its folder since. */
+export function waitsForData({ state }: World, task: Task): boolean {
+  const [obstacle, node] = [state.taskStatus.get(task.id)?.dataObstacle, state.node.get(task.nodeId ?? "")];
+  if (obstacle === undefined || node === undefined || task.desired !== "running") return false;
+  return obstacle.kind !== "folder_gone" || findKnownFolder(state, node, obstacle.source) !== undefined;
+}
+
+function dataObstacleHint(world: World, nowMs: number, task: Task): string | undefined {
+  const { state } = world;
+  const { kind, source = "" } = state.taskStatus.get(task.id)?.dataObstacle ?? {};
+  if (!waitsForData(world, task)) return undefined;
+  const node = state.node.get(task.nodeId ?? "")?.name ?? "";
+  const adopt = adoptCommand(source, node);
+  if (kind === "other_writer")
+    return `stop that container on ${node}, and the task starts by itself. If both may write to the volume, run ${adopt}`;
+  const volume = volumeByName(state, source);
+  if (volume === undefined)
+    return `is its disk mounted? Mount it, or copy the files back to ${source} on ${node}, and the task starts by itself. To start without that data, run ${adopt}`;
+  const advice = recoveryAdvice(volumeView(state, volume), (time) => nowMs - Date.parse(time), { node });
+  return `is its disk mounted? Mount it, and the task starts by itself. If the data is lost, ${advice}`;
 }
 
 export function unavailableFolderHint(world: World, task: TiedTask): string | undefined {

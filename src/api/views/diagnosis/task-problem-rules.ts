@@ -22,6 +22,7 @@ import { isOnHoldFor } from "#core/facts/volumes/blocked-volumes.ts";
 import type { Service, Task, TaskStatus } from "#core/model/records.ts";
 import { isClusterImage } from "#core/model/services/image.ts";
 import type { World } from "#core/model/world.ts";
+import { waitsForData } from "./data-hint.ts";
 import { placementHint } from "./placement-problem.ts";
 import { hasFailedUpdate } from "./update-problem.ts";
 
@@ -65,6 +66,11 @@ export const TASK_RULES: readonly TaskRule[] = [
     applies: ({ task }) => waitsForNode(task),
     cause: "placement",
     hint: ({ world, service, task }) => placementHint(world, service, task),
+  },
+  {
+    applies: ({ world, task }) => waitsForData(world, task),
+    cause: "container_start",
+    hint: () => "bring its data back",
   },
   {
     applies: waitsForVolumeOnHold,

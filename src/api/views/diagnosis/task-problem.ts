@@ -6,7 +6,7 @@ import { hasTerminated, isOnLostNode, taskName, templateOf } from "#core/facts/s
 import type { Service, Task } from "#core/model/records.ts";
 import type { World } from "#core/model/world.ts";
 import { taskView } from "../base/task-views.ts";
-import { taskUnavailableVolumeHint } from "./data-hint.ts";
+import { taskUnavailableVolumeHint, waitsForData } from "./data-hint.ts";
 import { missingLabel } from "./placement-problem.ts";
 import type { ServiceProblem } from "./service-summary.ts";
 import { type TaskContext, mayHaveProblem, TASK_RULES, type TaskRule } from "./task-problem-rules.ts";
@@ -38,7 +38,8 @@ function problemFromRule({ cause, hint }: TaskRule, context: TaskContext, nowMs:
     (view.state === "running" && view.healthy === undefined && cause !== "slow_start" && !isOnLostNode(world, task));
   const reason = `${view.name}: ${isRetry ? `it ended, and is starting again (attempt ${view.attempt})` : view.reason}`;
   const template = templateOf(world.state, task);
-  const mayLackVolumeData = cause === "placement" || cause === "node_lost" || view.failureCause === "volume";
+  const mayLackVolumeData =
+    cause === "placement" || cause === "node_lost" || view.failureCause === "volume" || waitsForData(world, task);
   const volumeHint = mayLackVolumeData ? taskUnavailableVolumeHint(world, nowMs, task) : undefined;
   return {
     cause,

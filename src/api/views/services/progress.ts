@@ -39,6 +39,7 @@ import { isJobMode } from "#core/model/services/service-spec.ts";
 import type { State, World } from "#core/model/world.ts";
 import { describeUnhealthy } from "#core/plan/rollout/rollout.ts";
 import { compareTasks, taskView } from "../base/task-views.ts";
+import { waitsForData } from "../diagnosis/data-hint.ts";
 import { isDataUnavailable } from "../diagnosis/data-hint.ts";
 import type { ServiceSummary } from "../diagnosis/service-summary.ts";
 import { mayFitSoon } from "../diagnosis/unplaced-tasks.ts";
@@ -305,6 +306,11 @@ function serviceOutcome(
   const hasRolloutEnded = isCurrentRollout && ["watching", "completed", "rolled_back"].includes(rollout.state);
   if (hasAllDesiredTasks && hasRolloutEnded && (service.moves ?? []).length === 0)
     return convergedOutcome(world, summary, rollout, waitMonitor);
+  const dataWait = dataWaitOutcome(
+    world,
+    activeTasks.filter((task) => !isAboutToBeReplaced(world, summary, task)),
+  );
+  if (dataWait !== undefined) return dataWait;
   const failure = hasRolloutEnded && !isIncomplete ? persistentFailureOutcome(world, summary, rollout) : undefined;
   if (failure !== undefined) return failure;
   if (hasRolloutEnded && (service.moves ?? []).length > 0)
@@ -329,6 +335,13 @@ function serviceOutcome(
     message:
       isIncomplete && updatedCount > 0 ? "waiting for it to complete" : waitingMessage(world, summary, updatedCount),
   };
+}
+
+/** Only a user can end such a wait. */
+function dataWaitOutcome(world: World, tasks: readonly Task[]): Outcome | undefined {
+  const task = tasks.find((candidate) => waitsForData(world, candidate));
+  const message = task && `${taskName(task, world.state)} ${world.state.taskStatus.get(task.id)?.reason}`;
+  return message === undefined ? undefined : { state: "unplaceable", done: true, ok: false, message };
 }
 
 function remainingMovesMessage(count: number): string {

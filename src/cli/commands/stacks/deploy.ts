@@ -26,6 +26,7 @@ import { COMPOSE_FLAGS, createVolumeFinder, readCompose } from "../../operations
 import { envToRecord, findEnvDangers } from "../../operations/project/env-files.ts";
 import { findProjectDangers } from "../../operations/project/other-project.ts";
 import { completeProjectServiceNames } from "../../operations/project/project.ts";
+import { findRenameDangers, namingOf, withRenameHint } from "../../operations/project/renamed-stack.ts";
 import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
 
 /** davit deploy: reads Compose files, shows the plan, applies it, and waits until all services are healthy. */
@@ -76,12 +77,13 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
       (key) => `${loadedStack.name}_${key}`,
     );
     const deployment = { ...compose, stack: withSecrets(compose.stack), serviceNames, isPartial: names.length > 0 };
+    const inputs = { env: await envToRecord(context, compose, names.length > 0), ...namingOf(compose) };
     const dangers = [
+      ...(flags.expires === undefined ? await findRenameDangers(context, compose, inputs) : []),
       ...(await findProjectDangers(context, deployment, flags)),
       ...(await findEnvDangers(context, selected, flags)),
       ...(flags.build ? await findPushDangers(context, selected) : []),
     ];
-    const inputs = { env: await envToRecord(context, compose, names.length > 0) };
     const withImages = async (output: CliContext, dryRun: boolean): Promise<StackSpec> => {
       const stack = withSecrets(await buildImages(output, { ...loadedStack, inputs }, builds, { ...flags, dryRun }));
       // The output of a build would push these warnings off the screen.
@@ -95,7 +97,8 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
         : { stack: await withImages(context, flags.dryRun) };
     const warnOfStaleImages = await createStaleImageWarner(context, loadedStack, flags.build ? [] : builds);
     const loaded = { ...compose, ...images, dangers, isPartial: names.length > 0, startedAtMs };
-    warnOfStaleImages(await deployStack(context, loaded, { ...flags, detach: flags.detach && !flags.wait }));
+    const deployed = deployStack(context, loaded, { ...flags, detach: flags.detach && !flags.wait });
+    warnOfStaleImages(await deployed.catch((error: unknown) => Promise.reject(withRenameHint(error, dangers))));
   },
 });
 

@@ -6,6 +6,7 @@ import { listIfSupported } from "#client/client.ts";
 import { formatAge } from "#client/units.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "#contract/volumes/volumes.ts";
 import { promotionWarnings, volumesCopiedWith } from "#core/facts/volumes/promotion-warnings.ts";
+import { isHostPath } from "#core/protocol/cluster-backup-calls.ts";
 import { Consent, YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import {
   ALWAYS_JSON_FLAG,
@@ -262,7 +263,7 @@ const volumeAdopt = buildCommand<YesFlag & { readonly node: string }, [string], 
   docs: {
     brief: "start the services of a volume with data that you have put on a node",
     fullDescription:
-      "The services of the volume start on that node, with the Docker volume that has the volume's name there. Use it for data from before davit, or for a volume that you have filled yourself. davit does not check that data. Nothing is deleted: davit volume use brings back the data that was in use on another node.",
+      "The services of the volume start on that node, with the Docker volume that has the volume's name there. Use it for data from before davit, or for a volume that you have filled yourself. davit does not check that data. Nothing is deleted: davit volume use brings back the data that was in use on another node. With the path of a host's folder in place of VOLUME, the services that wait for that folder start with whatever is there, even if it is empty.",
   },
   parameters: {
     positional: VOLUME_REF,
@@ -272,7 +273,12 @@ const volumeAdopt = buildCommand<YesFlag & { readonly node: string }, [string], 
     },
     aliases: { y: "yes" },
   },
-  func: abandonData,
+  async func(flags, ref) {
+    if (!isHostPath(ref)) return await abandonData.call(this, flags, ref);
+    const client = await this.client();
+    const node = await client("POST /v1/nodes/{ref}/adopt-folder", { ref: flags.node, body: { path: ref } });
+    printResult(this, `the services of ${ref} start on ${node.name} with whatever is there, even if that is nothing`);
+  },
 });
 
 /** Gives up the data that a volume has now. Its services get the data on `node`, or else an empty volume. */
@@ -335,12 +341,12 @@ async function abandonData(
  */
 function warnIfNoKnownData(
   context: CliContext,
-  { name, nodes, oldOn = [], copy }: VolumeView,
+  { name, nodes, oldOn = [], otherDataOn = [], copy }: VolumeView,
   deletions: readonly VolumeDeletionView[],
   target: string,
 ): void {
   const pendingDeletionNodes = deletions.find(({ volume }) => volume === name)?.nodes.map(({ node }) => node) ?? [];
-  if ([...nodes, ...oldOn, ...pendingDeletionNodes, copy?.node].includes(target)) return;
+  if ([...nodes, ...oldOn, ...otherDataOn, ...pendingDeletionNodes, copy?.node].includes(target)) return;
   const [previous] = nodes;
   const undoHint = previous === undefined ? "" : `\n  to go back: davit volume use ${name} --node ${previous}`;
   printInfo(

@@ -11,7 +11,7 @@ const NOTE_AFTER_MS = 2_000;
 /** An older coordinator cannot look. The deployment reports the other errors itself, and with their place in the file. */
 const UNREPORTED_ERRORS: ReadonlySet<ErrorCode> = new Set(["not_found", "forbidden", "invalid_input"]);
 
-/** Backups that this cluster has made are only mentioned, because the owner has deleted their volume since. */
+/** Backups of a volume that its owner has deleted are only mentioned. */
 export async function findEarlierBackupDangers(context: CliContext, stack: StackSpec): Promise<readonly Danger[]> {
   const { name } = stack;
   const client = await context.client();
@@ -29,10 +29,10 @@ export async function findEarlierBackupDangers(context: CliContext, stack: Stack
   const findings = await client("POST /v1/stacks/{name}/earlier-backups", { name, body })
     .catch((error: unknown) => findingsAfterError(names, error))
     .finally(cancelNote);
-  for (const { message, hint, isFromEarlierCluster } of findings)
-    if (isFromEarlierCluster !== true) printInfo(context, `warning: ${message}\nhint: ${hint}`);
+  for (const { message, hint, needsConsent } of findings)
+    if (needsConsent !== true) printInfo(context, `warning: ${message}\nhint: ${hint}`);
   return findings
-    .filter(({ isFromEarlierCluster }) => isFromEarlierCluster === true)
+    .filter(({ needsConsent }) => needsConsent === true)
     .map(({ volume, message, hint }) => ({ kind: "backups_not_restored", subject: volume, message, hint }));
 }
 

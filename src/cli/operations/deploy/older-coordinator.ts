@@ -12,7 +12,8 @@ export async function withoutUnsupportedFields(client: DavitClient, spec: StackS
   await requireProgramSupport(client, spec);
   const coordinator = await client("GET /v1/version");
   if (supports(coordinator, "dangers")) return spec;
-  const known = { ...spec, ...(spec.source && { source: withoutBranch(spec.source) }) };
+  const { composeFiles: _files, isNameGiven: _isGiven, ...inputs } = spec.inputs ?? {};
+  const known = { ...spec, ...(spec.inputs && { inputs }), ...(spec.source && { source: withoutBranch(spec.source) }) };
   if (supports(coordinator, "stackInputs") && supports(coordinator, "automaticUpdates")) return known;
   const { inputs: _inputs, ...withoutInputs } = withoutAutomatic(known);
   if (supports(coordinator, "projects")) return withoutInputs;

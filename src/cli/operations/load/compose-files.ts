@@ -72,6 +72,8 @@ export type ComposeResult = LocalProject & {
   /** The absolute project directory. */
   readonly directory: string;
   readonly env: LoadedEnv;
+  /** The Compose files, as seen from that directory, and whether a flag or a variable names the stack. */
+  readonly naming: { readonly composeFiles: readonly string[]; readonly isNameGiven: boolean };
 };
 
 /** Asks the coordinator which local directories have already been converted to volumes. */
@@ -103,9 +105,22 @@ export async function readCompose(
     project,
     isNamedAfterFolder,
     env,
+    naming,
   } = loadResult;
   if (stack !== undefined && merged !== undefined && builds !== undefined)
-    return { stack, merged, builds, folders, writableFolders, secrets, directory, project, isNamedAfterFolder, env };
+    return {
+      stack,
+      merged,
+      builds,
+      folders,
+      writableFolders,
+      secrets,
+      directory,
+      project,
+      isNamedAfterFolder,
+      env,
+      naming,
+    };
   const files = flags.file ?? [];
   throw new DavitError(
     "invalid_input",
@@ -122,7 +137,7 @@ export async function loadCompose(
   context: CliContext,
   flags: LoadOptions,
   findVolumes?: FindVolumes,
-): Promise<LoadResult & LocalProject & Pick<ComposeResult, "directory" | "env">> {
+): Promise<LoadResult & LocalProject & Pick<ComposeResult, "directory" | "env" | "naming">> {
   if (flags.name !== undefined && flags.name !== "" && !isStackName(flags.name))
     throw new DavitError("invalid_input", `--name '${flags.name}' is not a valid stack name`, {
       hint: `${STACK_NAME_RULE}, such as my-shop`,
@@ -136,7 +151,9 @@ export async function loadCompose(
     );
   const { input, warnings, env } = source;
   const bundles = new Map<string, BundleResult>();
-  const { name, isNamedAfterFolder, contextName } = (await import("#compose/load.ts")).loadStackName(input);
+  const { name, isNamedAfterFolder, isNameGiven, contextName } = (await import("#compose/load.ts")).loadStackName(
+    input,
+  );
   const findForms = async (): Promise<DeployedForms | undefined> => {
     if (findVolumes === undefined || !isStackName(name)) return undefined;
     context.cluster.requireContext(contextName);
@@ -160,6 +177,10 @@ export async function loadCompose(
     env,
     project: identifyProject(input.directory),
     isNamedAfterFolder,
+    naming: {
+      composeFiles: input.files.map((file) => relative(input.directory, resolve(context.cwd, file.name))),
+      isNameGiven,
+    },
     warnings: [...warnings, ...loadResult.warnings],
   };
 }

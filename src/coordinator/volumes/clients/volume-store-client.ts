@@ -6,7 +6,9 @@ import { nodeSupports } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import type { DataHistory } from "#core/model/volumes/data-history.ts";
 import type { DataPlace, FoundDatabase } from "#core/model/volumes/database-files.ts";
+import type { PlaceFacts } from "#core/model/volumes/known-folder.ts";
 import type { State } from "#core/model/world.ts";
+import { isHostPath } from "#core/protocol/cluster-backup-calls.ts";
 import type { InspectImageRequest, InspectImageResponse, PrepareImageRequest } from "#core/protocol/image-calls.ts";
 import type {
   ActivateRequest,
@@ -39,6 +41,12 @@ export type VolumeStoreClient = {
   readonly checkFiles: (node: Node, request: CheckFilesRequest) => Promise<CheckFilesResponse>;
   /** The result has an entry for each place. */
   readonly findDatabases: (node: Node, places: readonly DataPlace[]) => Promise<readonly (FoundDatabase | null)[]>;
+  /** Looks into host folders and Docker volumes, by their paths and names. */
+  readonly inspectPlaces: (
+    node: Node,
+    sources: readonly string[],
+    withWriters?: boolean,
+  ) => Promise<ReadonlyMap<string, PlaceFacts>>;
   readonly inspectImage: (node: Node, request: InspectImageRequest) => Promise<InspectImageResponse>;
   /** Resolves when the node has the image of a task that moves there, or at once if its agent is too old for that. */
   readonly prepareImage: (node: Node, request: PrepareImageRequest) => Promise<void>;
@@ -61,6 +69,22 @@ export async function findMissingVolumes(
   });
 }
 
+/** Also finds who else writes there. An agent that is not upgraded yet can only list its volumes. */
+export async function findData(
+  store: Pick<VolumeStoreClient, "list" | "inspectPlaces">,
+  state: State,
+  node: Node,
+  sources: readonly string[],
+): Promise<ReadonlyMap<string, PlaceFacts>> {
+  if (nodeSupports(state, node.id, "knownFolders")) return await store.inspectPlaces(node, sources, true);
+  const inventory = await store.list(node);
+  const factsOf = (name: string): PlaceFacts => {
+    const volume = inventory?.get(name);
+    return { ...(volume && { directory: name }), hasFiles: volume !== undefined && !volume.isEmpty, writers: [] };
+  };
+  return new Map(sources.flatMap((name) => (inventory && !isHostPath(name) ? [[name, factsOf(name)]] : [])));
+}
+
 export function createVolumeStoreClient(agents: AgentClient, getState: () => State): VolumeStoreClient {
   return {
     list: async (node) => {
@@ -76,6 +100,10 @@ export function createVolumeStoreClient(agents: AgentClient, getState: () => Sta
     checkFiles: (node, json) => agents.requestJson(node, "checkVolumeFiles", { json }, TIMEOUT_MS),
     findDatabases: async (node, places) =>
       (await agents.requestJson(node, "findDatabases", { json: { places } }, DATABASES_TIMEOUT_MS)).found,
+    inspectPlaces: async (node, sources, withWriters = false) => {
+      const { found } = await agents.requestJson(node, "inspectPlaces", { json: { sources, withWriters } }, TIMEOUT_MS);
+      return new Map(sources.flatMap((source, index) => (found[index] ? [[source, found[index]]] : [])));
+    },
     inspectImage: (node, json) => agents.requestJson(node, "inspectImage", { json }, TIMEOUT_MS),
     prepareImage: async (node, json) => {
       await agents.requestJson(node, "prepareImage", { json }).catch(ignoreNotFound);

@@ -70,7 +70,13 @@ export function knownDataOf(state: State, backup: ClusterBackup): readonly Clust
 }
 
 /** Returns why data that its node lacks must fail the backup. Docker makes a folder or a volume only at its first use. */
-export function missingDataError(data: ClusterData, previous: SavedData | undefined): string | undefined {
+export function missingDataError(
+  data: ClusterData,
+  previous: SavedData | undefined,
+  goneFolder?: string,
+): string | undefined {
+  if (goneFolder !== undefined)
+    return `${goneFolder} on ${data.node} has lost its files, so its last backup stays. Mount its disk, or see davit status`;
   if (data.kind !== "volume" && (previous?.bytes ?? 0) === 0) return undefined;
   return `${data.name} is gone from ${data.node}. Bring it back, or run davit backup --exclude ${data.name}`;
 }

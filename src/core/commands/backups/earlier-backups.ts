@@ -26,10 +26,10 @@ export function describeEarlierBackups(
   result: ListingResult,
 ): EarlierBackupsView | undefined {
   const { volume, repository } = source;
-  const found = (backups: string, hint: string, isFromEarlierCluster: boolean): EarlierBackupsView => ({
+  const found = (backups: string, hint: string, needsConsent: boolean): EarlierBackupsView => ({
     volume,
     result: "found",
-    isFromEarlierCluster,
+    needsConsent,
     message: `the volume ${volume} is new, but ${repository} has ${backups}. A deployment does not restore them`,
     hint,
   });

@@ -8,6 +8,7 @@ import type { SecretSettings } from "../../model/access/secret.ts";
 import type { AuditDraft, Change, EventDraft, RecordKind, CurrentListener } from "../../model/records.ts";
 import type { NextRunTime } from "../../model/services/job.ts";
 import type { StackSpec } from "../../model/services/service-spec.ts";
+import type { FoundData } from "../../model/volumes/known-folder.ts";
 import type { State } from "../../model/world.ts";
 
 export { eventOf, standardEvent } from "../../model/events.ts";
@@ -48,6 +49,8 @@ export type CommandContext = {
   readonly incompleteImages?: ReadonlySet<string>;
   /** What nodes have just said about their ports. It counts instead of their last reports. */
   readonly listeners?: ReadonlyMap<NodeId, readonly CurrentListener[]>;
+  /** What nodes have just said about the volumes and folders that a deployment changes. */
+  readonly foundData?: FoundData;
   /** Set if a confined token has sent the request. */
   readonly isConfined?: boolean;
   /** Set if the limits apply to all stacks of the caller's pattern together. */

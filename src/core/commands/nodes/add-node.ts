@@ -8,11 +8,13 @@ import { clusterAfter, clusterOf, putCluster } from "../../facts/nodes/nodes.ts"
 import { hasRecordedData } from "../../facts/volumes/blocked-volumes.ts";
 import { uncopyableReason } from "../../facts/volumes/volume-transfers.ts";
 import { isMountedByGlobalService } from "../../facts/volumes/volume-users.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 import { nextSubnet } from "../../model/network/subnets.ts";
 import type { Node } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { type Command, eventOf } from "../base/command.ts";
+import { passFoldersTo } from "../volumes/host-data.ts";
 import { awaitVolumesOf, findFormerNode, reassignVolumeData, type ReassignedVolumeData } from "./node-data.ts";
 
 export type NewNode = Pick<
@@ -56,6 +58,8 @@ export function addNode(fields: NewNode, data: HostData): Command<AddedNode> {
     changeSet.addChanges(awaited);
     const { acceptsMissingWitness, ...cluster } = clusterAfter(state, awaited);
     if (acceptsMissingWitness === true && node.edge === undefined) changeSet.addChange(putCluster(cluster));
+    const joined = changeSet.finish(undefined).changes;
+    changeSet.addChanges(passFoldersTo(stateAfter(state, joined), node));
     const dataMessage = [
       ...(recovered === undefined ? [] : describeRecoveredData(recovered)),
       ...describeOtherData(state, node, data, recovered !== undefined),

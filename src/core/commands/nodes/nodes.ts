@@ -22,7 +22,7 @@ import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "../
 import { type Command, type CommandOutcome, eventOf, outcomeOf, standardEvent, unchanged } from "../base/command.ts";
 import { findByNameOrId } from "../base/resolve.ts";
 import { patchMap } from "../services/services.ts";
-import { passPinsTo } from "../volumes/host-data.ts";
+import { passImageVolumesTo } from "../volumes/host-data.ts";
 import { removeNodeFromDeletion } from "../volumes/volume-deletions.ts";
 import { describeEdgeChanges, patchedEdgeFields } from "./edge-settings.ts";
 import { withdrawInvitationOf } from "./invitations.ts";
@@ -88,7 +88,7 @@ export function updateNode(input: {
     };
     const { index: _before, ...before } = node;
     const changeSet = new ChangeSet();
-    if (patch.availability === "active") changeSet.addChanges(passPinsTo(state, node));
+    if (patch.availability === "active") changeSet.addChanges(passImageVolumesTo(state, node));
     if (deepEqual(before, next)) return changeSet.finish(node);
     checkMeshHost(state, node, next);
     const record = changeSet.replace("node", node, next);

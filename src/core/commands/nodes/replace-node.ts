@@ -2,13 +2,14 @@
 // new one with its settings, so no failure can lose them. Volumes stay bound to the removed node, and their services
 // wait until a user chooses a copy or a backup. Pure.
 
+import { folderUsesByNode } from "../../assignments/folder-uses.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { meetsConstraint } from "../../facts/nodes/constraint.ts";
 import { clusterOf } from "../../facts/nodes/nodes.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { isGlobalService } from "../../facts/volumes/copies.ts";
-import { writableHostFolders } from "../../facts/volumes/host-folders.ts";
+import { knownFoldersOn } from "../../facts/volumes/known-folders.ts";
 import { placeOf } from "../../facts/volumes/local-data.ts";
 import { dataOf } from "../../facts/volumes/task-data.ts";
 import type { Node, Service } from "../../model/records.ts";
@@ -16,7 +17,7 @@ import { applyChanges, copyState, type State } from "../../model/world.ts";
 import { type Command, type CommandOutcome, outcomeOf, unchanged } from "../base/command.ts";
 import { findByNameOrId } from "../base/resolve.ts";
 import { recordLostStandby } from "../cluster/standby-protection.ts";
-import { passPinsTo } from "../volumes/host-data.ts";
+import { passFoldersTo, passImageVolumesTo } from "../volumes/host-data.ts";
 import { type AddedNode, addNode, type HostData, type NewNode } from "./add-node.ts";
 import { volumesOnlyOn } from "./node-data.ts";
 import { confirmDead, removeNode } from "./nodes.ts";
@@ -39,7 +40,8 @@ export function replaceNode(oldId: NodeId, fields: NewNode, data: HostData): Com
     run(removeNode(oldId, { isHostCleaned: false, deletedVolumeNames: new Set() }));
     const { node, dataMessage } = run(addNode({ ...withSettingsOf(old, fields), availability }, data));
     run(() => recordDataAsLost(state, oldId));
-    run(() => outcomeOf(undefined, passPinsTo(state, node, oldId)));
+    run(() => outcomeOf(undefined, passImageVolumesTo(state, node, oldId)));
+    run(() => outcomeOf(undefined, passFoldersTo(state, node, oldId, globalFoldersOn(before, old))));
     const { lostStandby } = clusterOf(state);
     if (lostStandby?.nodeId === oldId)
       run(() => recordLostStandby(state, { ...lostStandby, nodeId: node.id, isReplaced: true }));
@@ -47,12 +49,20 @@ export function replaceNode(oldId: NodeId, fields: NewNode, data: HostData): Com
       emptyData.length === 0
         ? ""
         : `${node.name} takes no tasks yet, because these would start without their data: ${emptyData.join(", ")}. Bring back what they need, then run davit node activate ${node.name}`;
+    const folders = knownFoldersOn(state, node)
+      .map(({ path }) => path)
+      .sort();
+    const folderMessage =
+      folders.length === 0 ? "" : `services wait until ${node.name} has their files again in ${folders.join(", ")}`;
     return {
       changes: outcomes.flatMap(({ changes }) => changes),
       preconditions: [{ kind: "node", id: oldId, index: old.index }],
       events: outcomes.flatMap(({ events }) => events),
       audit: [],
-      result: { node, dataMessage: [dataMessage, pauseMessage].filter((text) => text !== "").join("; ") },
+      result: {
+        node,
+        dataMessage: [dataMessage, folderMessage, pauseMessage].filter((text) => text !== "").join("; "),
+      },
     };
   };
 }
@@ -82,10 +92,14 @@ function withSettingsOf(old: Node, fields: NewNode): NewNode {
   };
 }
 
+function globalFoldersOn(state: State, { id }: Node): readonly string[] {
+  const uses = folderUsesByNode(state).get(id) ?? [];
+  return uses.flatMap(({ task, path, readOnly }) => (task.boundNodeId === undefined || readOnly ? [] : path));
+}
+
 /**
- * Names the data of a service that the new host would create empty, because no task waits for it: folders of the host,
- * volumes of images, and volumes of which each node has its own. A service whose tasks all run elsewhere does not come
- * back by itself.
+ * Names the data of a service that the new host would create empty, because no task waits for it: volumes of images, and
+ * volumes of which each node has its own. A service whose tasks all run elsewhere does not come back by itself.
  */
 function describeEmptyData(state: State, service: Service, old: Node): readonly string[] {
   const spec = specOf(state, service);
@@ -97,9 +111,9 @@ function describeEmptyData(state: State, service: Service, old: Node): readonly 
     return [];
   const awaitedNames = isGlobal ? [] : volumesOnlyOn(state, old.id).map(({ name }) => name);
   const lost = dataOf(state, service).filter(
-    ({ nodeId, source, isAwaited }) => nodeId === old.id && isAwaited && !awaitedNames.includes(source),
+    ({ kind, nodeId, source, isAwaited }) =>
+      kind !== "hostFolder" && nodeId === old.id && isAwaited && !awaitedNames.includes(source),
   );
-  // A folder has no known node if its service is global, or has not run yet.
-  const places = [...new Set([...writableHostFolders(spec), ...lost.map(placeOf)])];
+  const places = [...new Set(lost.map(placeOf))];
   return places.length === 0 ? [] : [`${service.name} (${places.join(", ")})`];
 }

@@ -59,6 +59,7 @@ import {
 } from "./deploy-volumes.ts";
 import { type DeployContext, addStep } from "./deployment.ts";
 import { finishDeployment } from "./finish-deployment.ts";
+import { afterDeployment, afterStackRemoval } from "./former-data.ts";
 import { checkCancelsDataRollback } from "./guard-data-rollbacks.ts";
 import { withPreviousFiles } from "./previous-files.ts";
 import { removeAtOnce } from "./remove-services.ts";
@@ -116,10 +117,10 @@ function deployScope(
     for (const volume of spec.volumes) deployVolume(deploy, volume);
     for (const service of complete.services) deployService(deploy, service, allServices);
     finishDeployment(deploy, spec, isWhole, isWhole ? keptServices : []);
-    const outcome = deploy.changeSet.finish(undefined);
+    const outcome = afterDeployment(state, spec, isWhole, deploy.changeSet.finish(undefined));
     checkCancelsDataRollback(state, spec.name, outcome.changes);
     const after = stateAfter(state, outcome.changes);
-    const leftData = findLeftData(state, after, spec);
+    const leftData = findLeftData(state, after, spec, context.foundData);
     const warnings = [
       ...(isWhole
         ? unlistedVolumeWarnings(state, spec, keptServices)
@@ -339,7 +340,8 @@ export function removeStack(input: {
     const warnings = removedVolumes.flatMap((volume) => removeStackVolume(deploy, volume));
     warnings.push(...describeKeptVolumes(deploy, keptVolumes, input.volumes));
     const result = { stack: input.name, steps: deploy.steps, warnings: [...deploy.warnings, ...warnings] };
-    const outcome = { ...deploy.changeSet.finish(result), dangers: previewVolumeDangers(deploy) };
+    const removal = afterStackRemoval(state, input.name, input.volumes !== false, deploy.changeSet.finish(result));
+    const outcome = { ...removal, dangers: previewVolumeDangers(deploy) };
     return withMissingItemsResolved(state, (item) => isPartOfStack(item, input.name), outcome);
   };
 }

@@ -36,8 +36,7 @@ import { type DeployContext, nameTakenError, isOwnedByOtherStack, addStepWithEve
 export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   const existing = volumeByName(deploy.state, spec.name);
   if (existing === undefined) return createVolume(deploy, spec);
-  if (isOwnedByOtherStack(existing, spec) && existing.isUnclaimed !== true)
-    throw nameTakenError("volume", spec.name, existing.stack);
+  if (isOwnedByOtherStack(existing, spec) && existing.isUnclaimed !== true) checkMayTakeOver(deploy, existing);
   checkSettingsOwner(deploy, existing, spec);
   // A per-replica volume is only a template. Mounting it by name would create an empty volume that davit does not track.
   if (spec.external && existing.perReplica === true)
@@ -90,6 +89,18 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   addStepWithEvent(deploy, "update", "volume", existing, describeSettingsChange(existing, next));
 }
 
+/** A stack without services has no more use for its volume. A folder's volume has no name that a file could mean. */
+function checkMayTakeOver({ state, context, stack, warnings }: DeployContext, volume: Volume): void {
+  const { name, stack: owner, external, folder, expiresAtMs } = volume;
+  const isPlain = owner !== undefined && !external && (folder ?? expiresAtMs) === undefined;
+  if (!isPlain || context.isConfined === true) throw nameTakenError("volume", name, owner);
+  if (state.service.values().some((service) => service.stack === owner))
+    throw new DavitError("already_exists", `cannot create volume ${name}: it exists and belongs to stack ${owner}`, {
+      hint: `to share it, declare it with external: true. To take it over, first run davit stack rm ${owner}, which keeps its volumes. For separate data, give the volume another name`,
+    });
+  warnings.push(`${stack} takes over the volume ${name} with its data, because the stack ${owner} has no services`);
+}
+
 /** A client sends an edit only after it has found no writes, so the nodes are asked again about earlier ones. */
 function withEdit({ state, context, changeSet }: DeployContext, volume: Volume, spec: VolumeSpec): Volume {
   const edits = editsAfter(state, volume, spec);
@@ -140,14 +151,10 @@ function confirmRetention({ state, changeSet }: DeployContext, volume: Volume): 
   }
 }
 
-/**
- * Sets the owning stack of a per-replica volume, which belongs to one instance of a service. Does so only if the volume
- * has no owner yet (`isUnclaimed`). The second argument is the definition from which the volume was created, and its
- * stack becomes the owner.
- */
+/** A per-replica volume belongs to the stack of the volume from which it was created. */
 function withOwnerStack(volume: Volume, { stack }: VolumeSpec): Volume {
-  const { isUnclaimed, ...rest } = volume;
-  return isUnclaimed === true && stack !== undefined ? { ...rest, stack } : volume;
+  const { isUnclaimed: _isUnclaimed, ...rest } = volume;
+  return stack === undefined ? volume : { ...rest, stack };
 }
 
 /**

@@ -30,14 +30,12 @@ export function previewExpiries(state: State): ReadonlyMap<string, number> {
 /**
  * Wraps a deployment so that it also creates a preview, renews one, or makes one permanent. Throws `conflict` if an
  * ordinary stack with this name exists. Throws `invalid_input` if a volume has a custom name, because such a
- * volume may hold unrelated data that the expiry would delete. `namesWithData` lists the new volumes whose Docker volume
- * a node already has. The preview's removal keeps them.
+ * volume may hold unrelated data that the expiry would delete.
  */
 export function withLifetime<Result extends DeployResult>(
   spec: Pick<StackSpec, "name" | "volumes">,
   lifetimeMs: Lifetime,
   deploy: Command<Result>,
-  namesWithData: readonly string[] = [],
 ): Command<Result & { readonly expiresAtMs?: number }> {
   return (state, context) => {
     const previousExpiryMs = previewExpiries(state).get(spec.name);
@@ -55,12 +53,7 @@ export function withLifetime<Result extends DeployResult>(
       ];
       return { ...outcome, result: { ...outcome.result, warnings } };
     }
-    const changes = outcome.changes.map((change): Change =>
-      change.op === "put" && change.kind === "volume" && namesWithData.includes(change.record.name)
-        ? { ...change, record: { ...change.record, predatesPreview: true } }
-        : change,
-    );
-    return { ...outcome, changes, result: { ...outcome.result, expiresAtMs } };
+    return { ...outcome, result: { ...outcome.result, expiresAtMs } };
   };
 }
 

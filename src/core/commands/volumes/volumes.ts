@@ -6,7 +6,7 @@ import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { clusterOf } from "../../facts/nodes/nodes.ts";
-import { hasReleasedResources, taskName } from "../../facts/services/tasks.ts";
+import { hasReleasedResources, isKeptFromStarting, taskName } from "../../facts/services/tasks.ts";
 import { checkNotBlocked, hasRecordedData, unknownHostsThatMayHaveData } from "../../facts/volumes/blocked-volumes.ts";
 import {
   copyOn,
@@ -414,7 +414,7 @@ function findTaskOnOtherNode(
       task.nodeId !== undefined &&
       task.nodeId !== targetNodeId &&
       isConnected(task.nodeId) &&
-      !(hasNoData && state.taskStatus.get(task.id)?.state === "rejected") &&
+      !(hasNoData && isKeptFromStarting(state.taskStatus.get(task.id))) &&
       !hasReleasedResources(state, task),
   );
 }

@@ -314,3 +314,8 @@ export function safeReplacementDelayMs(template: TaskTemplate): number | undefin
   if (leaseMs === undefined) return undefined;
   return (leaseMs + template.container.stopGraceMs) * (1 + 2 * CLOCK_RATE_ERROR) + KILL_MARGIN_MS;
 }
+
+/** Whether the task's node does not start it, as if its volume is gone or superseded. */
+export function isKeptFromStarting(status: TaskStatus | undefined): boolean {
+  return status?.state === "rejected" || status?.dataObstacle !== undefined;
+}

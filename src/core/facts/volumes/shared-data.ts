@@ -78,8 +78,11 @@ function commonPlacesOf(state: State, { name, template }: ServiceSpec): readonly
   });
 }
 
-/** Returns the places that more tasks may share after a change than before it. */
-export function dataWithMoreWriters(before: State, after: State): readonly CommonData[] {
+/**
+ * Returns the places that more tasks may share after a change than before it. The change asks for all replicas of the
+ * services in `names`, also for those that have waited so far.
+ */
+export function dataWithMoreWriters(before: State, after: State, names: readonly string[] = []): readonly CommonData[] {
   const all = commonDataOf(after);
   return all.flatMap((data) => {
     const { service, spec, place } = data;
@@ -87,7 +90,8 @@ export function dataWithMoreWriters(before: State, after: State): readonly Commo
     const earlier = earlierService && specOf(before, earlierService);
     const hadPlace =
       earlier !== undefined && commonPlacesOf(before, earlier).map(placeKeyOf).includes(placeKeyOf(place));
-    if (mostTasksOf(spec) > Math.max(1, hadPlace ? mostTasksOf(earlier) : 0)) return data;
+    const hasWaited = earlierService?.firstReplicaOnly !== undefined && names.includes(service.name);
+    if (mostTasksOf(spec) > Math.max(1, hadPlace && !hasWaited ? mostTasksOf(earlier) : 0)) return data;
     const running = hadPlace ? undefined : all.find((other) => other.tasks.length > 0 && isTwin(data, other));
     return running === undefined ? [] : { ...running, twin: service };
   });

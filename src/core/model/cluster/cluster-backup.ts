@@ -112,7 +112,8 @@ export type ListedSnapshot = {
 
 /** What a node finds at the place of some data. */
 export type DataFacts =
-  | { readonly kind: "missing" }
+  /** `goneFolder` is a known folder in that place. */
+  | { readonly kind: "missing"; readonly goneFolder?: string }
   | { readonly kind: "folder" | "file"; readonly diskBytes: number; readonly isEmpty: boolean }
   /** A socket, a device or a named pipe. */
   | { readonly kind: "other" };

@@ -13,7 +13,7 @@ import { beginsGapWhenStopped } from "../../routes/planned-gap.ts";
 import { makeCurrent, placerOf } from "../../volumes/make-current.ts";
 import type { ClusterView } from "../view/cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts";
-import { type Wait, waitFields } from "../view/wait.ts";
+import { firstReplicaWait, type Wait, waitFields } from "../view/wait.ts";
 import { expectedPortsField } from "./expected-ports.ts";
 import { maxRestartsField } from "./migrations.ts";
 import { requiredPortsField } from "./required-ports.ts";
@@ -289,6 +289,7 @@ export class PlanBuilder {
     version: ServiceVersion,
     avoid: ReadonlySet<NodeId> = new Set(),
   ): Placement | Wait {
+    if (service.firstReplicaOnly !== undefined && task.slot > 1) return firstReplicaWait(service.firstReplicaOnly);
     const conflictingTask = this.#findConflictingTask(task, version);
     if (conflictingTask !== undefined) return this.view.waitForBlockingTask(service, task, conflictingTask);
     const request = placementRequest(service, version, task, avoid);

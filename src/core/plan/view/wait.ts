@@ -1,9 +1,15 @@
 // Defines the reason why a task waits, and sets or clears it in the task's record. Pure.
 
-import type { Task } from "../../model/records.ts";
+import type { Service, Task } from "../../model/records.ts";
 
 /** `waitsFor` is set if the task waits for another task or a service rather than for a node with room. */
 export type Wait = { readonly reason: string; readonly waitsFor?: NonNullable<Task["waitsFor"]> };
+
+export function firstReplicaWait({ database }: NonNullable<Service["firstReplicaOnly"]>): Wait {
+  return database === undefined
+    ? { reason: "waits for the first replica, whose new volume it shares", waitsFor: "task" }
+    : { reason: `it would be a second server on ${database}, and two servers on the same files lose writes` };
+}
 
 /** Returns the record fields of a waiting task. */
 export function waitFields({ reason, waitsFor }: Wait): Pick<Task, "waitReason" | "waitsFor"> {

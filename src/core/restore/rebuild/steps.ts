@@ -114,7 +114,8 @@ function takePlaces(state: State, changeSet: ChangeSet, rebuild: Rebuild): Clust
         ? []
         : { ...pin, nodeId: node.id, nodeName: node.name, hostKey: node.hostKey };
     });
-  const { folderPins, imageVolumePins, backup, ...cluster } = clusterOf(state);
+  // The rebuild brings the folders back, and has its own list of those that it cannot.
+  const { folderPins, imageVolumePins, knownFolders: _known, backup, ...cluster } = clusterOf(state);
   const renamed = backup && withNodeNames(backup, (name) => successorByName(name)?.name ?? name);
   return {
     ...cluster,

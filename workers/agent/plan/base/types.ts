@@ -6,6 +6,7 @@ import type { TaskId } from "#core/base/ids.ts";
 import type { NodeAssignment, RouteRequest, TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus, DataCheck } from "#core/model/records.ts";
 import type { HealthSpec, Hook, ResourceSpec } from "#core/model/services/service-spec.ts";
+import type { DataObstacle } from "#core/model/volumes/known-folder.ts";
 import type {
   ContainerRequest,
   DownloadProgress,
@@ -41,6 +42,8 @@ export type TaskRun = {
   readonly retriedAtMs: readonly number[];
   /** When the next attempt is due. Set only on an ended attempt that will be retried. */
   readonly retryAtMs?: number;
+  /** When the agent last found the `dataObstacle` of the status. */
+  readonly dataLookAtMs?: number;
   /** The post_start hooks have completed. */
   readonly postStarted?: true;
   /**
@@ -306,10 +309,14 @@ export type Operation = { readonly resourceKey: string; readonly taskId?: TaskId
 export type Pool = Operation["pool"];
 
 /** The result of an operation. */
+export type DataWait = { readonly obstacle: DataObstacle; readonly reason: string };
+
 export type Outcome =
   | {
       readonly ok: true;
       readonly containerId?: string;
+      /** Set if the container was not created or started, for this reason. */
+      readonly dataWait?: DataWait;
       readonly connections?: number;
       readonly image?: ImageInspection;
       readonly volume?: VolumeInspection;

@@ -7,8 +7,10 @@ import { existsSync } from "node:fs";
 import { lstat, mkdir, readdir, realpath, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { DavitError } from "#core/base/errors.ts";
+import { isFolderGone } from "#core/model/volumes/known-folder.ts";
 import { type InPlaceRestore, isHostPath } from "#core/protocol/cluster-backup-calls.ts";
 import { writeDurably } from "../../os/disk.ts";
+import { inspectFolder } from "../base/inspect-folder.ts";
 import type { OperationContext, VolumeOperation } from "../base/operation.ts";
 import { runProgramOrThrow } from "../base/program.ts";
 import { isAtReserve, usedBytes } from "../base/space.ts";
@@ -27,7 +29,9 @@ const PROGRESS_INTERVAL_MS = 2_000;
 
 type NodeRestic = Restic<OperationContext & BackupOperationDeps>;
 
-export const inspectData: VolumeOperation<"inspectData"> = async (context, { source }) => {
+export const inspectData: VolumeOperation<"inspectData"> = async (context, { source, knownFolders = {} }) => {
+  for (const [path, directory] of Object.entries(knownFolders))
+    if (isFolderGone(directory, await inspectFolder(path))) return { kind: "missing", goneFolder: path };
   const exists = isHostPath(source) ? existsSync(source) : (await context.volumes.inspect(source)) !== undefined;
   if (!exists) return { kind: "missing" };
   const path = await sourcePathOf(context, source);

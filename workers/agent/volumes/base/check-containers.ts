@@ -5,18 +5,23 @@ import { DavitError } from "#core/base/errors.ts";
 import type { EngineVolumes, MountingContainer } from "#ports/engine-volumes.ts";
 
 export async function activeContainersOf(volumes: EngineVolumes, name: string): Promise<readonly MountingContainer[]> {
-  return (await volumes.containersUsing(name)).filter(({ state }) =>
-    ["running", "paused", "restarting"].includes(state),
-  );
+  return (await volumes.containersUsing(name)).filter(isActive);
+}
+
+function isActive({ state }: MountingContainer): boolean {
+  return ["running", "paused", "restarting"].includes(state);
+}
+
+/** Returns the names of those that run, and that are no tasks of davit. */
+export function unmanagedNamesOf(containers: readonly MountingContainer[]): readonly string[] {
+  const unmanaged = containers.filter((one) => isActive(one) && one.labels["davit.task"] === undefined);
+  return [...new Set(unmanaged.map(({ name }) => name))].sort();
 }
 
 /** Call it before the volume's services stop. Rejects with `conflict`. */
 export async function checkNoUnmanagedContainers(volumes: EngineVolumes, name: string): Promise<void> {
-  const unmanaged = (await activeContainersOf(volumes, name)).filter(
-    ({ labels }) => labels["davit.task"] === undefined,
-  );
-  if (unmanaged.length === 0) return;
-  const names = unmanaged.map((container) => container.name).join(", ");
+  const names = unmanagedNamesOf(await volumes.containersUsing(name)).join(", ");
+  if (names === "") return;
   throw new DavitError("conflict", `container ${names} uses volume ${name}, and davit does not manage that container`, {
     hint: "stop the container on that node, then run the command again",
   });

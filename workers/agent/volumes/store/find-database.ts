@@ -3,6 +3,7 @@
 
 import { readdir, realpath, stat } from "node:fs/promises";
 import { join } from "node:path";
+import { boundPathOf } from "#core/facts/volumes/known-folders.ts";
 import { databaseServerOf, type DataPlace, type FoundDatabase } from "#core/model/volumes/database-files.ts";
 import type { EngineVolumes } from "#ports/engine-volumes.ts";
 
@@ -45,7 +46,7 @@ export class DatabaseFinder {
   /** Docker mounts a volume's device only while a container runs. */
   async #folderOf(name: string): Promise<string | undefined> {
     const { options = {}, path } = (await this.#volumes.inspect(name)) ?? {};
-    return /\br?bind\b/.test(options["o"] ?? "") ? options["device"] : path;
+    return boundPathOf(options) ?? path;
   }
 }
 

@@ -116,6 +116,17 @@ export function recreatedError(volume: string): DavitError {
   );
 }
 
+/** A history names its directory. So an empty one without it has taken the place of the data, as if a disk is missing. */
+export function isOtherEmptyFolder({ folder, history }: VolumeData): boolean {
+  return history === undefined && folder.isEmpty;
+}
+
+export function emptiedError(volume: string): DavitError {
+  return new DavitError("conflict", `volume ${volume} on this node is empty, and no longer the same directory`, {
+    hint: "mount its disk. davit status shows the other ways to get the data back",
+  });
+}
+
 function supersededError(volume: string, { role, supersededBy }: DataHistory): DavitError {
   const successor =
     supersededBy?.node === undefined ? "" : `, and the data on ${supersededBy.node} has taken its place`;

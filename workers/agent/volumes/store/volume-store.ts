@@ -8,6 +8,7 @@ import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
 import { isImageVolumeName } from "#core/model/services/mounts.ts";
 import { type DataHistory, type TaskOwner, withTaskStart } from "#core/model/volumes/data-history.ts";
+import type { DataLoss } from "#core/model/volumes/known-folder.ts";
 import { parseStagingName } from "#core/model/volumes/staging-volume.ts";
 import {
   type ActivateRequest,
@@ -27,13 +28,16 @@ import {
   isSourceBehindReplica,
   isSyncOntoOldCopy,
   historyWithRole,
+  emptiedError,
   isDataGone,
+  isOtherEmptyFolder,
   mayDeleteExistingData,
   mustKeepReplica,
   noDataFolderError,
   recreatedError,
   replacedHistory,
 } from "./history-rules.ts";
+import { PlaceInspector } from "./inspect-places.ts";
 import { findPathsOutsideVolume } from "./outside-paths.ts";
 import type { VolumeDisk } from "./volume-disk.ts";
 
@@ -52,6 +56,7 @@ type OpenVolume = VolumeData & { readonly volume: EngineVolume };
 
 export class VolumeStore {
   readonly databases: DatabaseFinder;
+  readonly places: PlaceInspector;
   readonly #input: VolumeStoreInput;
   readonly #files: HistoryFiles;
   readonly #queues = new QueuesByKey(() => new SerialQueue());
@@ -59,6 +64,7 @@ export class VolumeStore {
   constructor(input: VolumeStoreInput) {
     this.#input = input;
     this.databases = new DatabaseFinder(input.volumes);
+    this.places = new PlaceInspector(input.volumes);
     this.#files = new HistoryFiles(input.disk);
   }
 
@@ -110,6 +116,15 @@ export class VolumeStore {
 
   async readHistory(name: string): Promise<DataHistory | undefined> {
     return (await this.#withLock(name, () => this.#open(name)))?.history;
+  }
+
+  /** Tells what is in the place of a volume's data, if that is gone although Docker has the volume. */
+  async findLoss({ name, mustExist, hadHistory }: VolumeAssignment): Promise<DataLoss | undefined> {
+    const volume = mustExist ? await this.#input.volumes.inspect(name) : undefined;
+    if (volume === undefined || !isInDockerFolder(volume)) return undefined;
+    const data = await this.#withLock(name, () => this.#files.read(volume));
+    if (data === undefined) return "missing";
+    return hadHistory === true && isOtherEmptyFolder(data) ? "empty" : undefined;
   }
 
   /** Call it before a task's container starts. Rejects with `conflict` if a volume's data is superseded or gone. */
@@ -182,6 +197,7 @@ export class VolumeStore {
       const hadHistory = request.assignment.role === "primary" && request.assignment.hadHistory === true;
       if (hadHistory && data.history === undefined && (await this.#files.isUnmarked(volume)))
         throw recreatedError(request.volume);
+      if (hadHistory && isOtherEmptyFolder(data)) throw emptiedError(request.volume);
       const assigned = historyWithRole(data.history, request, this.#input.newId());
       // davit 0.2.0 saves no time of the last use, and a power failure leaves an earlier one. The files show the truth.
       const isSupersededNow = assigned.role === "stale" && (data.history?.role ?? "primary") === "primary";

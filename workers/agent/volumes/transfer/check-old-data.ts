@@ -1,4 +1,4 @@
-// Checks a node for problems with data that a service is about to get, by `davit volume use` or at its first deployment.
+// Checks a node for problems with data that a service is about to get by `davit volume use`.
 
 import { rm, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
@@ -17,9 +17,6 @@ export const checkOldData: VolumeOperation<"checkOldData"> = async ({ volumes },
     for (const name of [volume, replaced]) await checkIsPlainFolder(await volumes.inspect(name));
   }
   const stored = await volumes.inspect(replaced ?? volume);
-  // The programs that have made the volume may still write to it, as after a move from Compose.
-  if (stored !== undefined && !("davit.cluster" in stored.labels))
-    await checkNoUnmanagedContainers(volumes, stored.name);
   if (stored?.driver === "local") await checkWritable(`${dirname(stored.path)}/davit-probe`, stored.name);
   return null;
 };

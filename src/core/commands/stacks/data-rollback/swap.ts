@@ -2,12 +2,16 @@
 // like any restore. If that ends without success, the backup is fetched again. Pure.
 
 import { idSourceFrom } from "../../../base/ids.ts";
-import { isStoredAsLost } from "../../../facts/nodes/nodes.ts";
+import { clusterOf, isStoredAsLost, putCluster } from "../../../facts/nodes/nodes.ts";
 import { pinOf } from "../../../facts/volumes/copies.ts";
+import { isWithin } from "../../../facts/volumes/host-folders.ts";
+import { knownFoldersOf, withKnownFolders } from "../../../facts/volumes/known-folders.ts";
 import { volumeExists } from "../../../facts/volumes/removed-volumes.ts";
 import { transferOf } from "../../../facts/volumes/volume-transfers.ts";
 import type { DataRollback, RollbackItem } from "../../../model/cluster/data-rollback.ts";
+import { stateAfter } from "../../../model/draft-state.ts";
 import type { Change } from "../../../model/records.ts";
+import type { KnownFolder } from "../../../model/volumes/known-folder.ts";
 import type { State, World } from "../../../model/world.ts";
 import { ChangeSet } from "../../base/change-set.ts";
 import { outcomeOf, type Update } from "../../base/command.ts";
@@ -73,7 +77,15 @@ export function recordItem(
       const kept = { id: idSourceFrom(id)<"volume">(), name: keptAs, nodeId, atMs: rollback.stageSinceMs };
       recordReplacedData(changeSet, { name: source, stack: rollback.stack }, kept);
     }
-    changeSet.addChange(putRollback(state, { ...rollback, items, ...(failure && { failure }) }));
+    // The backup's folder is another directory, and may be empty.
+    const isSwapped = (folder: KnownFolder): boolean =>
+      kind === "host_folder" &&
+      result.state === "swapped" &&
+      folder.nodeId === nodeId &&
+      isWithin(folder.path, source ?? "");
+    const folders = knownFoldersOf(state).filter((folder) => !isSwapped(folder));
+    const next = stateAfter(state, [putCluster(withKnownFolders(clusterOf(state), folders))]);
+    changeSet.addChange(putRollback(next, { ...rollback, items, ...(failure && { failure }) }));
     return changeSet.finish(undefined);
   });
 }
