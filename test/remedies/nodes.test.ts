@@ -5,9 +5,12 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { nodeAssignment } from "#core/assignments/assignments.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
 import { addNode } from "#core/commands/nodes/add-node.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { withKnownFolders } from "#core/facts/volumes/known-folders.ts";
 import { createKeyPair } from "#ssh/base/key-pair.ts";
 import { fingerprint, hostKeyError } from "#ssh/keys/host-keys.ts";
 import { deploy, serve, type Serving } from "#test/api/serving.ts";
@@ -175,7 +178,6 @@ describe("the replacement of a dead host", () => {
   test.each<readonly [string, ServiceChanges, string]>([
     ["a volume", { template, volume: "shop_data" }, "the data of shop_data"],
     ["a volume on each node", { mode: { kind: "global" }, volume: "shop_data" }, "shop_db (shop_data)"],
-    ["a folder", { template: { ...template, container: { ...container, mounts } } }, "shop_db (/srv/db)"],
   ])("a service with %s does not start empty on the new host", async (_name, changes, message) => {
     const serving = await serveNodes(3);
     const { backend, client } = serving;
@@ -184,6 +186,26 @@ describe("the replacement of a dead host", () => {
     backend.run(60_000);
     expect(await expectRemedyEnds(serving, "node_down", AGREES)).toContain(message);
     expect(await client("GET /v1/nodes/{ref}", { ref: "n2" })).toMatchObject({ presence: "ready", tasks: 0 });
+  });
+
+  test("the new host is told to wait for the files of a service's folder", async () => {
+    const serving = await serveNodes(3);
+    const { model } = serving.backend;
+    await deployDatabase(serving, { template: { ...template, container: { ...container, mounts } } });
+    const [cluster, folder] = [
+      clusterOf(model.state),
+      { nodeId: N2, nodeName: "n2", path: "/srv/db", directory: "old" },
+    ];
+    model.state.cluster.set(cluster.id, withKnownFolders(cluster, [folder]));
+    model.lose(N2);
+    serving.backend.run(60_000);
+    expect(await expectRemedyEnds(serving, "node_down", AGREES)).toContain(
+      "wait until n2 has their files again in /srv/db",
+    );
+    serving.backend.run(10_000);
+    const node = model.state.node.values().find(({ name }) => name === "n2") ?? expect.fail("no n2");
+    expect(node.id).not.toBe(N2);
+    expect(nodeAssignment(model.state, node).knownFolders).toEqual({ "/srv/db": "old" });
   });
 
   test("the second copy of a volume can still be promoted after its node was replaced", async () => {
