@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { isSettledOtherwise, recordItem } from "#core/restore/rebuild/steps.ts";
 import { serve } from "#test/api/serving.ts";
 import { BackedUpCluster, on } from "#test/fakes/backed-up-cluster.ts";
-import { expectRemedyEnds, problemOf } from "./owner.ts";
+import { expectRemedyEnds, paste, problemOf } from "./owner.ts";
 
 const HOSTS = { n1: "h1", n2: "h1" };
 
@@ -20,6 +20,14 @@ test.each(["failures", "warnings"] as const)("a new backup ends the %s of a stac
   model.nowMs += 1_000;
   const kind = list === "failures" ? "backup_failed" : "backup_degraded";
   await expectRemedyEnds(serving, kind, { work: model.repository.work });
+});
+
+test("the remedy for a removed node's volume names a node for its restore from the cluster's backup", async () => {
+  const serving = await serve({ model: shop().backUp() });
+  const { model } = serving.backend;
+  model.lose(model.state.node.values().find(({ name }) => name === "n1")?.id ?? expect.fail("no n1"));
+  await paste(serving, "davit node rm --force n1", { answers: ["y"] });
+  expect((await problemOf(serving, "volume_node_removed")).remedy).toContain("davit volume restore shop_db --node n2");
 });
 
 test("a new backup ends the problem of a run that has not ended for a day", async () => {

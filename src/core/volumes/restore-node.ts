@@ -1,6 +1,7 @@
 // Chooses the volumes and the node that the advice for lost data names, so that the command works when it is pasted.
 // Pure.
 
+import { savedVolumeOf } from "../backups/cluster/entries.ts";
 import { nodeWithBackups } from "../backups/protection.ts";
 import { backupRecordOf } from "../backups/volume-backups.ts";
 import { byName } from "../base/compare.ts";
@@ -31,7 +32,9 @@ export function planRecovery(world: World, nowMs: number, volumeId: string): Rec
   if (volume === undefined || from === undefined || isWorking(world, from)) return undefined;
   const group = volumeGroupOf(state, volume, from);
   const volumes = group.filter((one) => !isConfiguration(state, one) && volumeBlockReason(state, one) === undefined);
-  const mayHaveBackups = group.some(({ id, backup }) => backup !== undefined || state.volumeBackup.has(id));
+  const mayHaveBackups = group.some(
+    ({ id, name, backup }) => (backup ?? state.volumeBackup.get(id) ?? savedVolumeOf(state, name)) !== undefined,
+  );
   return { volumes, ...(mayHaveBackups && restoreTargetOf(world, nowMs, group, from)) };
 }
 
