@@ -1,7 +1,7 @@
 // Lists the host folders that tasks mount on each node, with their placeholders filled. Pure.
 
 import type { NodeId } from "../base/ids.ts";
-import { isWithin } from "../facts/volumes/host-folders.ts";
+import { currentSpecOf, isWithin } from "../facts/volumes/host-folders.ts";
 import { type FolderUse, knownFoldersOn, mountedFoldersOf } from "../facts/volumes/known-folders.ts";
 import { plainPath } from "../facts/volumes/local-data.ts";
 import type { Node, Task } from "../model/records.ts";
@@ -15,13 +15,15 @@ const OWN_FOLDER = /\{\{\s*\.Task\.ID\b/;
 export function folderUsesOf(state: State, task: Task): readonly FolderUse[] {
   const spec = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec;
   if (spec === undefined) return [];
+  const service = state.service.get(task.serviceId);
+  const { unpinned = [] } = (service && currentSpecOf(state, service)) ?? spec;
   return mountedFoldersOf(spec.template.container, (name) => volumeByName(state, name))
     .filter(({ path }) => !OWN_FOLDER.test(path))
     .map((folder) => ({
       ...folder,
       path: plainPath(fillTemplate(folder.path, templateValues(state, task, spec.name))),
       stack: spec.stack,
-      isUnpinned: spec.unpinned?.includes(plainPath(folder.target)) === true,
+      isUnpinned: unpinned.includes(plainPath(folder.target)),
     }));
 }
 

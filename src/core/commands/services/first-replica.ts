@@ -1,7 +1,7 @@
 // Lets only the first replica of a service start on a new volume that all would share. Nobody can tell before that
 // whether its program is a database server. If it is, the others wait for consent. Pure.
 
-import { isCompleted } from "../../facts/services/tasks.ts";
+import { isCompleted, isOverdue } from "../../facts/services/tasks.ts";
 import { createdNodesOf } from "../../facts/volumes/copies.ts";
 import { hasSentFiles } from "../../facts/volumes/sent-files.ts";
 import { type CommonData, mostTasksOf } from "../../facts/volumes/shared-data.ts";
@@ -21,7 +21,7 @@ export function startsOneAfterTheOther(state: State, { spec, place, twin }: Comm
 /** A server has made its files by the time that its health check has a result. One that crashes may not have. */
 export function hasWritten(state: State, taskId: string): boolean {
   const [task, status] = [state.task.get(taskId), state.taskStatus.get(taskId)];
-  return status?.healthy !== undefined || (task !== undefined && isCompleted(state, task));
+  return status?.healthy !== undefined || isOverdue(status) || (task !== undefined && isCompleted(state, task));
 }
 
 /** Returns no change if the service has this value already. It keeps the index, because no user has changed anything. */
