@@ -24,7 +24,6 @@ import { MAX_ENV_CHARS } from "./spec/env-files.ts";
 import { readLinks } from "./spec/links.ts";
 import { localSources } from "./spec/mounts.ts";
 import { readNetworks } from "./spec/networks.ts";
-import { warnAboutOneShots } from "./spec/one-shot.ts";
 import { readService } from "./spec/service.ts";
 import { withSidecarReplicas } from "./spec/sidecars.ts";
 import type { ReadFile } from "./tree/disk.ts";
@@ -238,7 +237,6 @@ function readStack(
     readDependencies(reader, activeServices, allServices, links),
     links,
   );
-  if (reader.problems.length === 0) warnAboutOneShots(reader, activeServices, services);
   const allSpecs = withFunctions({ ...context, findBundle, merged, secretFiles }, services, activeServices);
   if (reader.problems.length === 0) warnOfUnusedDeviceKeys(reader, merged, localMounts.devices, localMounts.volumes);
   const nonFolderVolumes = declaredVolumes.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));

@@ -61,6 +61,7 @@ export type EngineContainer = {
   readonly oomKilled?: boolean;
   /** The engine's error message if the container failed to start or was lost. */
   readonly error?: string;
+  readonly createdAtMs?: number;
   readonly startedAtMs?: number;
   readonly finishedAtMs?: number;
   /** The result of the image's own HEALTHCHECK, if it has one. */

@@ -284,6 +284,10 @@ export class AgentWorld {
     return this.core.runs.all.get(taskId(number))?.status;
   }
 
+  get startCalls(): number {
+    return this.engine.calls.filter((call) => call.startsWith("startContainer")).length;
+  }
+
   /** The number of `createContainer` calls so far. */
   get createCalls(): number {
     return this.engine.calls.filter((call) => call.startsWith("createContainer")).length;

@@ -20,6 +20,7 @@ import {
   type ExecSession,
   type HostPathsByTarget,
   type LogChunk,
+  type LogOptions,
   type RegistryLogin,
   type VolumeDriver,
 } from "#ports/container-engine.ts";
@@ -29,6 +30,8 @@ export type FakeContainer = EngineContainer & {
   readonly request?: ContainerRequest;
   readonly configs?: HostPathsByTarget;
   readonly output?: string;
+  /** The output from before its last start. */
+  readonly earlierOutput?: string;
 };
 export type EngineCall = keyof ContainerEngine;
 
@@ -237,12 +240,16 @@ export class FakeEngine implements ContainerEngine {
       throw new EngineError("port_taken", `Bind for 0.0.0.0:${taken.published} failed: port is already allocated`);
     const startedAtMs = this.#clock.nowMs();
     if (this.startDelayMs > 0) await new Promise<void>((resolve) => this.#clock.after(this.startDelayMs, resolve));
+    const { exitCode: _exitCode, oomKilled: _oomKilled, ...unstarted } = container;
+    const isAgain = container.startedAtMs !== undefined;
     this.containersById.set(id, {
-      ...container,
+      ...unstarted,
       state: "running",
-      startedAtMs,
+      // Two real starts are never in the same millisecond.
+      startedAtMs: startedAtMs === container.startedAtMs ? startedAtMs + 1 : startedAtMs,
       pid: ++this.#pids,
-      output: container.output ?? this.outputAtStart,
+      output: isAgain ? this.outputAtStart : (container.output ?? this.outputAtStart),
+      ...(isAgain && { earlierOutput: `${container.earlierOutput ?? ""}${container.output ?? ""}` }),
     });
     this.#startMonitor(container);
     this.#emit({ kind: "container", action: "start", containerId: id });
@@ -365,9 +372,10 @@ export class FakeEngine implements ContainerEngine {
     });
   }
 
-  async *logs(id: string): AsyncGenerator<LogChunk> {
+  async *logs(id: string, { sinceMs }: LogOptions): AsyncGenerator<LogChunk> {
     this.#recordCall("logs", id);
-    const text = this.#requireContainer(id).output ?? "";
+    const { earlierOutput = "", output = "" } = this.#requireContainer(id);
+    const text = sinceMs === undefined ? earlierOutput + output : output;
     if (text !== "") yield { stream: "stdout", bytes: new TextEncoder().encode(text) };
   }
 

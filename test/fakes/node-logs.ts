@@ -15,7 +15,7 @@ import type { AgentCore } from "#workers/agent/control/agent-core.ts";
 import { DockerEngine } from "#workers/agent/engine/docker-engine.ts";
 import { listLogs, sendSearchResults } from "#workers/agent/http/log-search.ts";
 import { LogArchive } from "#workers/agent/logs/log-archive.ts";
-import type { ObservedContainer } from "#workers/agent/plan/base/types.ts";
+import type { ObservedContainer, TaskRun } from "#workers/agent/plan/base/types.ts";
 import { EngineView } from "#workers/agent/tasks/engine-view.ts";
 import { FakeClock } from "./fake-clock.ts";
 import { silentLog } from "./silent-log.ts";
@@ -29,8 +29,10 @@ export class NodeLogs {
   readonly directory: string;
   readonly archive: LogArchive;
   freeBytes = 100 * 2 ** 30;
+  /** The run records of tasks whose containers have started again. */
+  readonly runs = new Map<string, TaskRun>();
   readonly #output = new Map<string, readonly TimedText[]>();
-  readonly #core: Pick<AgentCore, "engineView" | "assignments" | "clock">;
+  readonly #core: Pick<AgentCore, "engineView" | "runs" | "assignments" | "clock">;
 
   constructor() {
     const folder = mkdtempSync(join(tmpdir(), "davit-logs-"));
@@ -53,7 +55,8 @@ export class NodeLogs {
     });
     this.archive.configure(NODE);
     const assignments = { tasks: new Map() } as unknown as AgentCore["assignments"];
-    this.#core = { engineView: new EngineView(engine, ""), assignments, clock: this.clock };
+    const runs = { all: this.runs } as unknown as AgentCore["runs"];
+    this.#core = { engineView: new EngineView(engine, ""), runs, assignments, clock: this.clock };
   }
 
   async configure(logRetention: LogRetention): Promise<void> {
@@ -89,7 +92,7 @@ export class NodeLogs {
   /** Saves the container's log and removes the container, even if saving fails. */
   async remove(container: ObservedContainer, signal = new AbortController().signal): Promise<void> {
     try {
-      await this.archive.save(container, undefined, signal);
+      await this.archive.save(container, { run: this.runs.get(container.labels["davit.task"] ?? "") }, signal);
     } finally {
       this.#output.delete(container.id);
       this.#core.engineView.delete(container.id);

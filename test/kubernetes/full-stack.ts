@@ -199,6 +199,7 @@ const SERVICE: Complete<ServiceSpec> = {
   autoscale: { min: 1, max: 6, cpuCores: 0.25, requestsPerSecond: 50 },
   rebalance: false,
   automatic: ["order"],
+  hasDefaultRestart: false,
   name: "full_app",
   stack: "full",
   labels: { "org.example.tier": "web" },

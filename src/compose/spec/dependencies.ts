@@ -90,9 +90,9 @@ export function withDependencies(
       ...dependency,
       service: fullNameByKey.get(dependency.service) ?? dependency.service,
     }));
-    const hasNoRestartPolicy = get(serviceNode, "restart") === undefined && restartPolicyOf(serviceNode) === undefined;
+    const hasNoRestartPolicy = spec.hasDefaultRestart === true;
     const { template } = spec;
-    const runsOnce = servicesThatMustComplete.has(key) && hasNoRestartPolicy && spec.job === undefined;
+    const runsOnce = servicesThatMustComplete.has(key) && hasNoRestartPolicy;
     const asksForRetries = servicesThatMustComplete.has(key) && !hasNoRestartPolicy && retriesWithoutLimit(spec);
     const hasFailureAction = get(mapAt(mapAt(serviceNode, "deploy"), "update_config"), "failure_action") !== undefined;
     return {
@@ -171,8 +171,4 @@ function readEntry(
     restart: reader.bool(get(map, "restart"), `${path}.restart`) ?? false,
   };
   return { at, dependency };
-}
-
-function restartPolicyOf(service: MapNode | undefined): ComposeNode | undefined {
-  return get(mapAt(service, "deploy"), "restart_policy");
 }

@@ -75,7 +75,10 @@ export function readService(context: ServiceContext, name: string, map: MapNode)
     ...readEndpoint(context, { map, deploy, extension, path, fullName, hasDnsNames: hasDnsNames(mode, template) }),
     update: readUpdatePolicy(reader, deploy, extension, "update", path),
     rollback: readUpdatePolicy(reader, deploy, extension, "rollback", path),
-    ...(!isJobMode(mode) && { automatic: readAutomatic(deploy) }),
+    ...(!isJobMode(mode) && {
+      automatic: readAutomatic(deploy),
+      hasDefaultRestart: get(map, "restart") === undefined && get(deploy, "restart_policy") === undefined,
+    }),
     ...optionalField("ingress", ingress),
     ...scaling,
     ...readExtensionFields(context, "spec", extension, path),

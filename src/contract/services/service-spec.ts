@@ -301,6 +301,11 @@ export const serviceSpecSchema = z
      * other value there wins. Without this field, they apply as they are.
      */
     automatic: optional(z.array(z.enum(["order", "failureAction", "rollbackOrder"])).max(3)),
+    /**
+     * True if the Compose file has no restart policy. A program that serves no port is then done if its first run ends
+     * with exit code 0 within five minutes. Not part of the template, so a change replaces no task.
+     */
+    hasDefaultRestart: optional(z.boolean()),
     /** Scale down while the service is idle. If absent, all replicas always run. */
     scale: optional(scaleSpecSchema),
     /**

@@ -180,6 +180,11 @@ function applyReports(
       stored.outage === merged.outage
         ? undefined
         : taskEvent(state, task, merged);
+    if (
+      merged.keptContainer !== undefined &&
+      (stored?.attempt !== merged.attempt || stored.keptContainer === undefined)
+    )
+      events.push(newContainerEvent(state, task, merged));
     if (event !== undefined) events.push(event);
   }
   for (const [id, nodeId] of removedTasks) {
@@ -235,6 +240,13 @@ function taskEvent(state: State, task: Task, status: TaskStatus): EventDraft {
   };
 }
 
+function newContainerEvent(state: State, task: Task, status: TaskStatus): EventDraft {
+  const event = taskEvent(state, task, status);
+  const where = `${taskName(task, state)} on ${state.node.get(task.nodeId ?? "")?.name ?? task.nodeId}`;
+  const message = `${where}: its container cannot start again, so davit tries a new one. The old one is kept until the next update or davit restart; to get its files, run docker cp ${status.keptContainer}:PATH . on that node`;
+  return { ...event, type: "task.container_replaced", message };
+}
+
 /** Creates an event whose message is the node's name followed by `text`. */
 export function nodeEvent(state: State, id: NodeId, type: string, text: string): EventDraft {
   const name = state.node.get(id)?.name ?? id;
@@ -254,6 +266,7 @@ function shortenTexts(status: TaskStatus): TaskStatus {
     ...(status.frontReply !== undefined && {
       frontReply: { id: status.frontReply.id, answers: status.frontReply.answers.slice(0, MAX_FRONT_ROUTES) },
     }),
+    ...(status.keptContainer !== undefined && { keptContainer: truncate(status.keptContainer) }),
     ...(status.hostname !== undefined && { hostname: truncate(status.hostname) }),
     ...(status.dataCheck?.changedPath !== undefined && {
       dataCheck: { changedPath: truncate(status.dataCheck.changedPath) },

@@ -8,6 +8,7 @@ import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
 import { deploymentsByStack, type History } from "../facts/cluster/deployments.ts";
 import { leaseMsOf } from "../facts/nodes/sites.ts";
 import { chosenDrainMs } from "../facts/services/drain-time.ts";
+import { mayFinish } from "../facts/services/restarts.ts";
 import { mainServiceOf, type SidecarIndex, sidecarsByMainId } from "../facts/services/sidecars.ts";
 import { taskLeaseMs } from "../facts/services/tasks.ts";
 import { isSuccessor } from "../facts/stacks/same-deployment.ts";
@@ -116,6 +117,7 @@ export function taskAssignment(
     ...(spec.imageCheck === undefined ? {} : { imageCheck: spec.imageCheck }),
     restart: restartPolicyOf(task, template.restart),
     isJob: isJobMode(spec.mode),
+    ...restartFieldsOf(state, task, spec),
     settleMs: template.settleMs,
     ...portFieldsOf(state, task, version),
     ...routeRequestFields(state, task, version),
@@ -152,6 +154,21 @@ function drainFieldsOf(
     drainMs: GAP_DRAIN_MS,
     isLastServing,
     ...((spec.ingress ?? []).length === 0 && { ignoresIdleConnections: true }),
+  };
+}
+
+function restartFieldsOf(
+  state: State,
+  task: Task,
+  spec: ServiceSpec,
+): Pick<TaskAssignment, "mayFinish" | "dependsOn" | "isUpdated"> {
+  const dependsOn = (spec.dependsOn ?? []).flatMap(({ service, condition }) =>
+    condition === "service_completed_successfully" ? [] : service,
+  );
+  return {
+    ...(mayFinish(state, task) && { mayFinish: true }),
+    ...(dependsOn.length > 0 && { dependsOn }),
+    ...(task.desired === "shutdown" && task.stopCause === "update" && { isUpdated: true }),
   };
 }
 

@@ -60,6 +60,7 @@ function hasSameDetails(a: TaskStatus, b: TaskStatus): boolean {
     a.outage === b.outage &&
     a.startedAtMs === b.startedAtMs &&
     a.containerId === b.containerId &&
+    a.keptContainer === b.keptContainer &&
     a.imageDigest === b.imageDigest &&
     a.limitsOf === b.limitsOf &&
     a.unresizedTo === b.unresizedTo &&

@@ -279,6 +279,7 @@ export const serviceRule = fields<ServiceSpec>({
   replaceAfterMs: "allowed",
   unpinned: "allowed",
   automatic: "allowed",
+  hasDefaultRestart: "allowed",
   scale: fields({ min: "allowed", idleMs: "allowed", ports: "allowed", sleep: "allowed" }),
   autoscale: fields({ min: "allowed", max: "allowed", cpuCores: "allowed", requestsPerSecond: "allowed" }),
   rebalance: "allowed",

@@ -61,6 +61,12 @@ export type TaskAssignment = {
   readonly restart: RestartPolicy;
   /** For a job's task, exit code 0 means `complete` and causes no restart. */
   readonly isJob: boolean;
+  /** The task is done if its first run ends by itself with exit code 0 within five minutes, and has served no port. */
+  readonly mayFinish?: true;
+  /** Full names of the services that it calls. A failure while one of them is not ready causes no new container. */
+  readonly dependsOn?: readonly string[];
+  /** An update or a restart has stopped the task, so the containers that it has replaced are no longer kept. */
+  readonly isUpdated?: true;
   readonly settleMs: number;
   /**
    * The task is ready when it listens on these ports, unless its image has a HEALTHCHECK. If absent, it is ready after

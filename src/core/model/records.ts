@@ -181,7 +181,10 @@ export type Service = {
   readonly rejectedVersions?: readonly number[];
   /** For a migration: the versions that had completed at the time of its last change. */
   readonly completedVersions?: readonly number[];
-  /** Set by a rollback to one of `completedVersions`, and by a move of its volumes. Read it with `isRunSkipped`. */
+  /**
+   * Set by a rollback to one of `completedVersions`, by a move of its volumes, and when the node is gone on which it was
+   * done. Read it with `isRunSkipped`.
+   */
   readonly skippedRun?: { readonly version: number; readonly forceUpdateCount: number };
   /**
    * Incremented by `update --force`. Tasks created with a lower value are replaced even if their template is unchanged.
@@ -398,6 +401,10 @@ export type Task = {
   readonly frontQuestion?: FrontQuestion;
   /** For a migration: how often it is restarted. After that it is not replaced, and waits for the next deployment. */
   readonly maxRestarts?: number;
+  /** Set if its first run may be all that the program has to do. Read it with `mayFinish`. */
+  readonly mayFinish?: true;
+  /** An earlier task of the service was restarted after it had ended by itself with exit code 0. */
+  readonly followsCleanExit?: true;
   /** This many of its first attempts do not count if they fail, because a service that it calls was being updated. */
   readonly excusedAttempts?: number;
   /** The task that this one replaces, if any. */
@@ -490,6 +497,12 @@ export type TaskStatus = {
   /** When this attempt's container started, by the agent's wall clock. */
   readonly startedAtMs?: WallMs;
   readonly containerId?: string;
+  /** Set if this attempt has a new container in place of the task's own: the name of that one, which is kept. */
+  readonly keptContainer?: string;
+  /** An earlier attempt has ended by itself with exit code 0. Read it with `wasRestartedAfterCleanExit`. */
+  readonly hasExitedCleanly?: true;
+  /** The task has ended as its assignment's `mayFinish` describes, and is not restarted. */
+  readonly isDone?: true;
   /** Set with `startedAtMs` if the container has its replica's lasting host name. */
   readonly hostname?: string;
   /** Set once a container has run with such volumes. Agents before davit 0.4.0 omit it. */

@@ -297,7 +297,10 @@ function historyLimitWhileIdle({ service: { idleReplicas, mode, version }, versi
 
 function surplusReason(view: ClusterView, service: Service, { record }: EvaluatedTask): string {
   if (service.stopped === true) return "its service was stopped";
-  if (isRunSkipped(service)) return service.isRollback ? "its service was rolled back" : "its volumes have moved";
+  if (isRunSkipped(service))
+    return service.isRollback
+      ? "its service was rolled back"
+      : "it has completed, and its volumes or its node have gone";
   if (service.idleReplicas !== undefined) return "its service is idle: it had no connections";
   if (service.mode.kind === "replicated") return `scaled to ${service.mode.replicas}`;
   const node = view.node(record.nodeId);

@@ -16,7 +16,7 @@ export type AttemptLog = {
   readonly attempt: number;
   /** When the container started. Its first lines can be slightly older. */
   readonly startedAtMs: number;
-  /** The time of the last line. Known only for archived logs. */
+  /** No line is later. Known only for archived logs, and if the container has started again. */
   readonly lastLineAtMs?: number;
 };
 

@@ -106,6 +106,7 @@ const specSettings = describeFields<specs.ServiceSpec>({
   job: jobSettings,
   reach: endpointSettings,
   automatic: () => [],
+  hasDefaultRestart: () => [],
   unpinned: describeConverted("x-davit.unpinned", (paths) => paths),
   replaceAfterMs: describeConverted("x-davit.replace_after", formatComposeDuration),
   scale: describeConverted("x-davit.scale", ({ min, idleMs, sleep }) => ({

@@ -170,6 +170,31 @@ function testEnds(): void {
     await expectFailure("conflict", exec(id, "true"));
   });
 
+  test("an exited container takes new limits, and starts again with a new start time and health, and its log", async () => {
+    const id = await run(IMAGES.checked);
+    await untilEvent("health_status: healthy");
+    await host.endProgram(id);
+    await untilEvent("die");
+    const { startedAtMs } = await inspect(id);
+    const { resources } = taskAssignmentOf(1);
+    await engine.updateContainer(id, { ...resources, limits: { ...resources.limits, cpus: 0.5 } }, undefined);
+    expect(await inspect(id)).toMatchObject({ state: "exited", startedAtMs });
+    await engine.startContainer(id);
+    expect((await inspect(id)).startedAtMs).toBeGreaterThan(startedAtMs ?? Infinity);
+    await untilEvent("health_status: healthy", 2);
+    expect(await logOf(id)).toBe("ready\nready\n");
+  });
+
+  test("an exited container whose start is refused keeps its state and its start time", async () => {
+    const changes = { hostPorts: [{ published: 8099, target: 8080, protocol: "tcp" }] } as const;
+    const id = await run(IMAGES.plain, 1, changes);
+    await engine.killContainer(id);
+    const { startedAtMs } = await inspect(id);
+    await run(IMAGES.plain, 2, changes);
+    await expectFailure("port_taken", engine.startContainer(id));
+    expect(await inspect(id)).toMatchObject({ state: "exited", startedAtMs });
+  });
+
   test.each<[string, string, (id: string) => Promise<void>, number[], number]>([
     ["a stop", IMAGES.plain, (id) => engine.stopContainer(id, 60_000), [15], 143],
     ["a stop that the program ignores", IMAGES.stubborn, (id) => engine.stopContainer(id, 1_000), [15, 9], 137],

@@ -124,6 +124,7 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
     routeAnswerOf: () => undefined,
     ignoresSignal: () => false,
     describePortOwner: () => undefined,
+    endpointsOf: () => [],
     bootId: "boot-1",
     nowMs: NOW_MS,
   }));

@@ -11,7 +11,7 @@ import { taskId } from "../agent-world.ts";
 const NOW_MS = 1_800_000_000_000;
 const RUN = firstRun(taskId(1), "boot-1", NOW_MS - 1_000);
 const POLICY: RestartPolicy = { condition: "any", delayMs: 1_000, maxAttempts: 0, windowMs: 0 };
-const FAILED: EndedAttempt = { policy: POLICY, isJob: false, succeeded: false, interrupted: false, nowMs: NOW_MS };
+const FAILED: EndedAttempt = { policy: POLICY, runsOnce: false, succeeded: false, interrupted: false, nowMs: NOW_MS };
 
 describe("the restart policy", () => {
   type Row = readonly [string, Partial<EndedAttempt>, Partial<RestartPolicy>, "again" | "no more"];
@@ -22,10 +22,10 @@ describe("the restart policy", () => {
     ["succeeded", { succeeded: true }, { condition: "any" }, "again"],
     ["succeeded", { succeeded: true }, { condition: "on-failure" }, "no more"],
     ["succeeded", { succeeded: true }, { condition: "none" }, "no more"],
-    ["succeeded as a job", { succeeded: true, isJob: true }, { condition: "any" }, "no more"],
-    ["failed as a job", { isJob: true }, { condition: "on-failure" }, "again"],
+    ["succeeded as a job", { succeeded: true, runsOnce: true }, { condition: "any" }, "no more"],
+    ["failed as a job", { runsOnce: true }, { condition: "on-failure" }, "again"],
     ["was interrupted", { interrupted: true }, { condition: "none" }, "again"],
-    ["was interrupted as a job", { interrupted: true, isJob: true }, { condition: "none" }, "no more"],
+    ["was interrupted as a job", { interrupted: true, runsOnce: true }, { condition: "none" }, "no more"],
   ];
   test.each(rows)(
     "when a task's attempt %s (%j) under the restart policy %j, the task runs %s",

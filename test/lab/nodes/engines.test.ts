@@ -10,7 +10,7 @@ import { testLab } from "../harness/lab.ts";
 
 const lab = testLab();
 const program = (onTerm: string) =>
-  `CMD ${JSON.stringify(["sh", "-c", `trap '${onTerm}' TERM; echo ready; until test -e /end; do sleep 0.1; done; exit 3`])}`;
+  `CMD ${JSON.stringify(["sh", "-c", `trap '${onTerm}' TERM; echo ready; until test -e /end; do sleep 0.1; done; rm /end; exit 3`])}`;
 const INSTRUCTIONS = {
   [IMAGES.plain]: [program("exit 143")],
   [IMAGES.stubborn]: [program("")],

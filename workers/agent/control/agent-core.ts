@@ -185,6 +185,11 @@ export class AgentCore implements SharedSessionState {
       network: () => this.#network.state,
       leaseLeftMs: (leaseMs) => this.lease.remainingTaskLeaseMs(leaseMs),
       dataWaitReason: (task) => this.dataConfirmation.waitReasonOf(task),
+      endpointsOf: (service) =>
+        endpointsOf(this.routes.sections, service).map((endpoint) => ({
+          ...endpoint,
+          standing: this.#peers?.stateOf(endpoint) ?? endpoint.standing,
+        })),
       fence: this.#fence,
       onEngineLost: (reason) => this.#engineWatch.reconnect(reason),
       onStatuses: (changed, removed) => this.#session?.reportTaskChanges(changed, removed),

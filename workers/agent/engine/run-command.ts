@@ -53,14 +53,19 @@ const MAX_READ_CHARS = 64 * 1024;
 const ERROR_START = { lines: 5, lineChars: 200 };
 
 /** Returns the end of a container's log, or "" if Docker has no logs for the container. */
-export async function readLastLogLines(engine: ContainerEngine, containerId: string, tty: boolean): Promise<string> {
+export async function readLastLogLines(
+  engine: ContainerEngine,
+  containerId: string,
+  tty: boolean,
+  sinceMs?: number,
+): Promise<string> {
   let text = "";
   const decoder = new TextDecoder();
   const controller = new AbortController();
   try {
     for await (const chunk of engine.logs(
       containerId,
-      { follow: false, tail: MAX_READ_LINES, timestamps: false, tty },
+      { follow: false, tail: MAX_READ_LINES, timestamps: false, tty, ...(sinceMs !== undefined && { sinceMs }) },
       controller.signal,
     )) {
       text = (text + decoder.decode(chunk.bytes, { stream: true })).slice(-MAX_READ_CHARS);

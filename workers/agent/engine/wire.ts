@@ -36,6 +36,7 @@ export type ContainerListJson = {
 export type ContainerInspectJson = {
   readonly Id: string;
   readonly Name: string;
+  readonly Created?: string;
   readonly Image: string;
   readonly Config: {
     readonly Labels?: Readonly<Record<string, string>>;
@@ -182,6 +183,7 @@ export function readContainer(json: ContainerInspectJson): EngineContainer {
       .filter(({ protocol }) => protocol === "tcp")
       .map(({ published }) => published),
     ...(pid > 0 ? { pid } : {}),
+    ...optionalField("createdAtMs", readTime(json.Created ?? "")),
     ...optionalField("startedAtMs", startedAtMs),
     ...optionalField("finishedAtMs", finishedAtMs),
     ...optionalField("engineHealth", health),

@@ -15,12 +15,11 @@ import {
   type ReadLogsRequest,
 } from "#core/protocol/log-calls.ts";
 import type { AgentCore } from "../control/agent-core.ts";
-import { listArchive, logMetadataOf } from "../logs/archive-files.ts";
+import { listArchive } from "../logs/archive-files.ts";
 import { containerLogSource } from "../logs/container-source.ts";
 import { type SearchJob, startLogHelper } from "../logs/start-helper.ts";
-import type { ObservedContainer } from "../plan/base/types.ts";
 import type { HttpHandlerContext } from "./context.ts";
-import { startJsonLines, writeWithBackpressure } from "./logs.ts";
+import { logsInContainers, startJsonLines, writeWithBackpressure } from "./logs.ts";
 
 /** Limits the memory of the helper processes. Further searches wait until one has finished. */
 const MAX_CONCURRENT_SEARCHES = 8;
@@ -28,7 +27,7 @@ const QUEUE_POLL_MS = 50;
 const QUEUE_TIMEOUT_MS = 30_000;
 
 type SearchContext = Pick<HttpHandlerContext, "logArchive" | "lowerPriority"> & {
-  readonly core: Pick<AgentCore, "engineView" | "assignments" | "clock">;
+  readonly core: Pick<AgentCore, "engineView" | "runs" | "assignments" | "clock">;
 };
 
 export async function listLogs(
@@ -37,7 +36,7 @@ export async function listLogs(
 ): Promise<ListLogsResponse> {
   const nowMs = core.clock.nowMs();
   // List the containers before the archive. If a container is removed between the two steps, the archive has its log.
-  const containerLogs = startedContainers(core).map(logMetadataOf);
+  const containerLogs = logsInContainers(core).map(({ log }) => log);
   const archived = (await listArchive(logArchive.options.directory)).map(({ file: _file, ...log }) => log);
   const logs = new Map([...archived, ...containerLogs].map((log) => [logKey(log), log]));
   return {
@@ -78,12 +77,11 @@ export async function sendSearchResults(
 
 async function buildSearchJob({ core, logArchive }: SearchContext, request: ReadLogsRequest): Promise<SearchJob> {
   const keys = new Set(request.keys);
-  const containers = startedContainers(core)
-    .filter((container) => keys.has(logKey(logMetadataOf(container))))
-    .map(async (container) => {
-      const log = logMetadataOf(container);
-      const assignment = core.assignments.tasks.get(asId<"task">(log.taskId));
-      return { log, source: await containerLogSource(logArchive.options.engine, container, assignment) };
+  const containers = logsInContainers(core)
+    .filter(({ log }) => keys.has(logKey(log)))
+    .map(async ({ container, ...part }) => {
+      const assignment = core.assignments.tasks.get(asId<"task">(part.log.taskId));
+      return { ...part, source: await containerLogSource(logArchive.options.engine, container, assignment) };
     });
   return { kind: "search", request, containers: await Promise.all(containers) };
 }
@@ -118,8 +116,4 @@ async function runSearch(
   if (helper.exitCode === 0) return undefined;
   if (!stalled.signal.aborted) return `the search failed: ${errorOutput.trim().slice(0, 500) || "it was killed"}`;
   return `the search was stopped: Docker does not respond${job.request.grep === undefined ? "" : `, or ${SLOW_PATTERN_REASON}`}`;
-}
-
-function startedContainers({ engineView }: SearchContext["core"]): readonly ObservedContainer[] {
-  return engineView.containers.filter(({ state, labels }) => state !== "created" && "davit.task" in labels);
 }

@@ -1,5 +1,5 @@
-// Streams a task's logs as JSON lines {stream, at, text, attempt}. Each restart of a task is a new attempt with its own
-// container. The request can name one attempt. Otherwise the logs of the last two attempts are sent, and with `follow`
+// Streams a task's logs as JSON lines {stream, at, text, attempt}. Each restart of a task is a new attempt.
+// The request can name one attempt. Otherwise the logs of the last two attempts are sent, and with `follow`
 // also those of all later attempts. This file reads only the logs of existing containers. log-search.ts also reads the
 // saved logs of removed containers.
 
@@ -10,6 +10,8 @@ import type { TaskAssignment } from "#core/model/assignments.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
 import type { AgentLine, QueryReader } from "#core/protocol/agent-api.ts";
 import { EngineError } from "#ports/container-engine.ts";
+import type { AgentCore } from "../control/agent-core.ts";
+import { type LogPart, logPartsOf, periodComparer } from "../logs/attempt-logs.ts";
 import { oomKillLine } from "../logs/container-source.ts";
 import { LogLineSplitter, type LogLine } from "../logs/log-lines.ts";
 import { attemptOf } from "../plan/base/types.ts";
@@ -38,8 +40,8 @@ export async function sendLogs(
       "invalid_input",
       "cannot read the logs: the parameter 'tail', 'since' or 'attempt' is not valid",
     );
-  let container = containerOf(context, taskId, requestedAttempt);
-  if (container === undefined && !(follow && isAssignedToRun(context, taskId))) {
+  const logs = logsOfTask(context, taskId).filter(({ log }) => log.attempt === (requestedAttempt ?? log.attempt));
+  if (logs.length === 0 && !(follow && isAssignedToRun(context, taskId))) {
     throw new DavitError("not_found", `cannot read the logs: task ${taskId} has no container on this node`, {
       hint: "see `davit service ps` for why it has not started",
     });
@@ -52,29 +54,25 @@ export async function sendLogs(
     ...(sinceMs === undefined ? {} : { sinceMs }),
   };
   // The previous attempt shows why the task was restarted.
-  if (container !== undefined && requestedAttempt === undefined) {
-    const previousContainer = containerOf(context, taskId, attemptOf(container) - 1);
-    if (previousContainer !== undefined)
-      await streamContainerLogs(context, previousContainer, { ...options, follow: false }, response, signal);
-  }
+  let unsent = logs.slice(-2);
   let lastAttempt = 0;
   while (!signal.aborted) {
-    if (container !== undefined) {
-      lastAttempt = attemptOf(container);
-      await streamContainerLogs(context, container, options, response, signal);
-      options = { follow, timestamps: true };
+    for (const part of unsent) {
+      lastAttempt = part.log.attempt;
+      await streamAttempt(context, part, { ...options, follow: follow && part === unsent.at(-1) }, response, signal);
     }
     if (!follow || requestedAttempt !== undefined || !isAssignedToRun(context, taskId)) break;
+    if (unsent.length > 0) options = { follow, timestamps: true };
     await context.core.clock.sleep(NEXT_ATTEMPT_POLL_MS);
-    const newestContainer = containerOf(context, taskId, undefined);
-    container = newestContainer !== undefined && attemptOf(newestContainer) > lastAttempt ? newestContainer : undefined;
+    const sentUpTo = lastAttempt;
+    unsent = logsOfTask(context, taskId).filter(({ log }) => log.attempt > sentUpTo);
   }
   response.end();
 }
 
-async function streamContainerLogs(
+async function streamAttempt(
   context: HttpHandlerContext,
-  container: ObservedContainer,
+  { container, log: { taskId, attempt }, ...period }: ContainerLog,
   options: {
     readonly follow: boolean;
     readonly timestamps: boolean;
@@ -85,11 +83,24 @@ async function streamContainerLogs(
   signal: AbortSignal,
 ): Promise<void> {
   const splitter = new LogLineSplitter();
-  const attempt = attemptOf(container);
   const tty = (container.tty ?? (await context.engine.inspectContainer(container.id))?.tty) === true;
+  const sinceMs = Math.max(options.sinceMs ?? 0, period.sinceMs ?? 0);
+  const request = { ...options, tty, ...(sinceMs > 0 && { sinceMs }) };
+  // The container may start again while its log is read. The lines from then on are sent with that attempt.
+  const ownLines = (lines: readonly LogLine[]): readonly LogLine[] => {
+    const { restarts = [] } = context.core.runs.all.get(asId<"task">(taskId)) ?? {};
+    const next = restarts.find((restart) => restart.attempt > attempt && restart.container === attemptOf(container));
+    if (next === undefined) return lines;
+    const compare = periodComparer({ untilMs: next.sinceMs });
+    return lines.filter((line) => compare(line) === 0);
+  };
   try {
-    for await (const chunk of context.engine.logs(container.id, { ...options, tty }, signal))
-      await writeLines(response, splitter.push(chunk), attempt);
+    for await (const chunk of context.engine.logs(container.id, request, signal)) {
+      const lines = splitter.push(chunk);
+      const own = ownLines(lines);
+      await writeLines(response, own, attempt);
+      if (own.length < lines.length) return;
+    }
   } catch (error) {
     if (signal.aborted) return;
     if (!(error instanceof EngineError)) throw error;
@@ -101,7 +112,7 @@ async function streamContainerLogs(
   }
   await writeLines(
     response,
-    [...splitter.end(), ...(await readOomKillLine(context, container, options.sinceMs))],
+    [...ownLines(splitter.end()), ...(await readOomKillLine(context, container, options.sinceMs))],
     attempt,
   );
 }
@@ -160,16 +171,24 @@ export async function writeWithBackpressure(response: ServerResponse, text: stri
   });
 }
 
-function containerOf(
-  context: HttpHandlerContext,
-  taskId: string,
-  attempt: number | undefined,
-): ObservedContainer | undefined {
-  const candidates = context.core.engineView.containers.filter(
-    (container) => container.labels["davit.task"] === taskId && container.state !== "created",
-  );
-  if (attempt !== undefined) return candidates.find((container) => attemptOf(container) === attempt);
-  return candidates.toSorted((a, b) => attemptOf(b) - attemptOf(a))[0];
+type ContainerLog = LogPart & { readonly container: ObservedContainer };
+
+/** Returns the log of each attempt whose container still exists. */
+export function logsInContainers({
+  engineView,
+  runs,
+}: Pick<AgentCore, "engineView" | "runs">): readonly ContainerLog[] {
+  return engineView.containers.flatMap((container) => {
+    const taskId = container.labels["davit.task"];
+    if (container.state === "created" || taskId === undefined) return [];
+    return logPartsOf(container, runs.all.get(asId<"task">(taskId))).map((part) => ({ ...part, container }));
+  });
+}
+
+function logsOfTask({ core }: HttpHandlerContext, taskId: string): readonly ContainerLog[] {
+  return logsInContainers(core)
+    .filter(({ log }) => log.taskId === taskId)
+    .toSorted((a, b) => a.log.attempt - b.log.attempt);
 }
 
 function isAssignedToRun(context: HttpHandlerContext, taskId: string): boolean {

@@ -1,5 +1,5 @@
-// Names and lists the files of the log archive, which holds one gzip file for each removed container. The name of a
-// file describes its log completely, so one rename adds a log, and no index can disagree with the files.
+// Names and lists the files of the log archive, which holds one gzip file for each attempt of a removed container.
+// The name of a file describes its log completely, so one rename adds a log, and no index can disagree with the files.
 
 import { readdir } from "node:fs/promises";
 import type { AttemptLog } from "#core/protocol/log-calls.ts";
@@ -12,7 +12,7 @@ const EXTENSION = ".log.gz";
 
 export type ArchivedLog = AttemptLog & { readonly lastLineAtMs: number; readonly file: string };
 
-/** Describes a container's log from its labels. */
+/** Describes the log of a container's first attempt from its labels. */
 export function logMetadataOf({ labels, startedAtMs = 0 }: EngineContainer): AttemptLog {
   const { "davit.stack": stack, "davit.run": run } = labels;
   return {

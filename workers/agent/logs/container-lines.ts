@@ -2,6 +2,7 @@
 
 import { toLogTime } from "#core/logs/line-filter.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
+import { type LogPeriod, periodComparer } from "./attempt-logs.ts";
 import { openLogFiles, readLogFiles } from "./json-log-files.ts";
 import { type LogLine, LogLineSplitter } from "./log-lines.ts";
 
@@ -33,6 +34,20 @@ export async function* readContainerLines(
   const files = logPath === undefined || options.tail !== undefined ? [] : await openLogFiles(logPath);
   yield* files.length > 0 ? readLogFiles(files) : readFromEngine(engine, source, options, signal);
   if (finalLine !== undefined) yield [{ ...finalLine, at: toLogTime(finalLine.at) }];
+}
+
+/** Like `readContainerLines`, for one attempt. Only the container's last attempt can use `tail`. */
+export async function* readLinesInPeriod(
+  engine: Pick<ContainerEngine, "logs">,
+  source: ContainerLogSource,
+  period: LogPeriod,
+  { tail, ...options }: ReadOptions,
+  signal: AbortSignal,
+): AsyncGenerator<readonly LogLine[]> {
+  const compare = periodComparer(period);
+  const limit = tail !== undefined && period.untilMs === undefined && { tail };
+  for await (const lines of readContainerLines(engine, source, { ...options, ...limit }, signal))
+    yield lines.filter((line) => compare(line) === 0);
 }
 
 async function* readFromEngine(

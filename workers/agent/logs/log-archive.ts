@@ -3,13 +3,14 @@
 
 import { reasonOf } from "#core/base/errors.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
-import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
+import type { NodeAssignment } from "#core/model/assignments.ts";
 import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "#core/model/nodes/log-retention.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import type { ObservedContainer } from "../plan/base/types.ts";
-import { logMetadataOf } from "./archive-files.ts";
+import type { LoggedTask } from "../tasks/log-saver.ts";
+import { logPartsOf } from "./attempt-logs.ts";
 import { containerLogSource } from "./container-source.ts";
 import { pruneArchive, spaceForLogs } from "./prune.ts";
 import type { HelperOptions } from "./start-helper.ts";
@@ -49,7 +50,7 @@ export class LogArchive {
   }
 
   /** Saves the log of a stopped container. Skips containers of `davit run`, whose output went to the user. */
-  async save(container: ObservedContainer, assignment: TaskAssignment | undefined, signal: AbortSignal): Promise<void> {
+  async save(container: ObservedContainer, { assignment, run }: LoggedTask, signal: AbortSignal): Promise<void> {
     const retention = this.#retention;
     if (retention === undefined || !isRetentionEnabled(retention) || "davit.one-off" in container.labels) return;
     const { engine, readFreeBytes } = this.options;
@@ -57,7 +58,7 @@ export class LogArchive {
     const maxBytes = spaceForLogs(retention, readFreeBytes(), this.#usedBytes);
     const context = { ...this.options, helperQueue: this.#helperQueue, maxBytes, signal };
     try {
-      await saveLog(context, logMetadataOf(container), await containerLogSource(engine, container, assignment));
+      await saveLog(context, logPartsOf(container, run), await containerLogSource(engine, container, assignment));
     } finally {
       void this.prune();
     }

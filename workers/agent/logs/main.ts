@@ -6,10 +6,10 @@ import { setPriority } from "node:os";
 import { json } from "node:stream/consumers";
 import { reasonOf } from "#core/base/errors.ts";
 import { DockerEngine } from "../engine/docker-engine.ts";
-import { writeArchiveFile } from "./archive-format.ts";
 import { readContainerLines } from "./container-lines.ts";
 import { searchLogs } from "./search.ts";
 import type { HelperInput } from "./start-helper.ts";
+import { writeLogFiles } from "./write-log-files.ts";
 
 const NICENESS = 10;
 /**
@@ -25,10 +25,7 @@ export async function runLogHelper(): Promise<number> {
     const { engineSocket, directory, job } = (await json(process.stdin)) as HelperInput;
     const engine = new DockerEngine(engineSocket);
     if (job.kind === "search") await searchLogs({ engine, directory, write }, job);
-    else {
-      const lines = readContainerLines(engine, job.source, {}, new AbortController().signal);
-      await writeArchiveFile(job.path, lines, job.maxBytes);
-    }
+    else await writeLogFiles(readContainerLines(engine, job.source, {}, new AbortController().signal), job);
     return 0;
   } catch (error) {
     process.stderr.write(reasonOf(error));

@@ -7,13 +7,14 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { text as readText } from "node:stream/consumers";
 import type { SerialQueue } from "#core/base/serial-queue.ts";
-import type { AttemptLog } from "#core/protocol/log-calls.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
 import { archiveFileName } from "./archive-files.ts";
-import { temporaryPathOf, writeArchiveFile } from "./archive-format.ts";
+import { temporaryPathOf } from "./archive-format.ts";
+import type { LogPart } from "./attempt-logs.ts";
 import { type ContainerLogSource, readContainerLines } from "./container-lines.ts";
 import type { LogLine } from "./log-lines.ts";
-import { type HelperOptions, startLogHelper } from "./start-helper.ts";
+import { type HelperOptions, type SaveJob, startLogHelper } from "./start-helper.ts";
+import { writeLogFiles } from "./write-log-files.ts";
 
 /** The number of entries that the agent reads itself. Reading many more would increase the agent's memory use. */
 const TAIL_ENTRIES = 1_000;
@@ -29,29 +30,37 @@ export type SaveContext = HelperOptions & {
   readonly signal: AbortSignal;
 };
 
-/** Saves nothing if the log is empty. */
-export async function saveLog(context: SaveContext, log: AttemptLog, source: ContainerLogSource): Promise<void> {
+/** Saves one file for each of the container's attempts that has lines. */
+export async function saveLog(
+  context: SaveContext,
+  parts: readonly LogPart[],
+  source: ContainerLogSource,
+): Promise<void> {
   const { engine, directory, maxBytes, signal } = context;
   const lines = (await Array.fromAsync(readContainerLines(engine, source, { tail: TAIL_ENTRIES }, signal))).flat();
   const [firstLine] = lines;
   if (firstLine === undefined) return;
   const lastLineAt = lines.reduce((latest, { at }) => (at > latest ? at : latest), firstLine.at);
-  const path = join(directory, archiveFileName(log, Date.parse(lastLineAt)));
-  if (countEntries(lines) < TAIL_ENTRIES) return await writeArchiveFile(path, [lines], maxBytes);
-  await writeArchiveFile(path, [[{ stream: "stderr", at: firstLine.at, text: INCOMPLETE_NOTICE }], lines], maxBytes);
-  await context.helperQueue.run(() => saveWholeLog(context, source, path));
+  const files = parts.map(({ log, ...period }) => ({
+    ...period,
+    path: join(directory, archiveFileName(log, log.lastLineAtMs ?? Date.parse(lastLineAt))),
+  }));
+  const isWhole = countEntries(lines) < TAIL_ENTRIES;
+  const notice = isWhole ? [] : [{ stream: "stderr", at: firstLine.at, text: INCOMPLETE_NOTICE } as const];
+  await writeLogFiles([[...notice, ...lines]].values(), { files, maxBytes });
+  if (!isWhole) await context.helperQueue.run(() => saveWholeLog(context, source, files));
 }
 
 function countEntries(lines: readonly LogLine[]): number {
   return lines.reduce((count, { text }) => count + 1 + Math.floor((Buffer.byteLength(text) + 1) / ENTRY_BYTES), 0);
 }
 
-async function saveWholeLog(context: SaveContext, source: ContainerLogSource, path: string): Promise<void> {
+async function saveWholeLog(context: SaveContext, source: ContainerLogSource, files: SaveJob["files"]): Promise<void> {
   const { maxBytes, signal } = context;
   signal.throwIfAborted();
-  const helper = startLogHelper(context, { kind: "save", source, path, maxBytes }, signal);
+  const helper = startLogHelper(context, { kind: "save", source, files, maxBytes }, signal);
   const [errorOutput] = await Promise.all([readText(helper.stderr), once(helper, "close")]);
   if (helper.exitCode === 0) return;
-  await rm(temporaryPathOf(path, helper.pid ?? 0), { force: true });
+  for (const { path } of files) await rm(temporaryPathOf(path, helper.pid ?? 0), { force: true });
   throw new Error(`only its last lines were saved: ${errorOutput.trim() || "the helper process was killed"}`);
 }

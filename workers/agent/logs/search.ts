@@ -10,7 +10,7 @@ import { type AttemptLog, type KeyedLogLine, logKey, type ReadLogsMessage } from
 import { type ContainerEngine, EngineError } from "#ports/container-engine.ts";
 import { type ArchivedLog, listArchive } from "./archive-files.ts";
 import { readArchiveFile } from "./archive-format.ts";
-import { type ContainerLogSource, readContainerLines } from "./container-lines.ts";
+import { readLinesInPeriod } from "./container-lines.ts";
 import type { LogLine } from "./log-lines.ts";
 import type { SearchJob } from "./start-helper.ts";
 
@@ -54,11 +54,9 @@ class Search {
   async *read(log: AttemptLog | ArchivedLog, tail: number | undefined): AsyncGenerator<readonly KeyedLogLine[]> {
     const { request, containers } = this.#job;
     const key = logKey(log);
-    const source = containers.find((container) => container.log === log)?.source;
+    const part = containers.find((container) => container.log === log);
     try {
-      for await (const lines of source === undefined
-        ? this.#readArchived(log)
-        : this.#readContainer(log, source, tail)) {
+      for await (const lines of part === undefined ? this.#readArchived(log) : this.#readContainer(part, tail)) {
         // An empty line tells the agent that the search makes progress.
         await this.#context.write("\n");
         yield lines.filter(({ at }) => isInTimeRange(at, request)).map((line) => ({ key, ...line }));
@@ -77,8 +75,7 @@ class Search {
   }
 
   async *#readContainer(
-    log: AttemptLog,
-    source: ContainerLogSource,
+    { log, source, ...period }: SearchJob["containers"][number],
     tail: number | undefined,
   ): AsyncGenerator<readonly LogLine[]> {
     const { since, isUntilNow, until } = this.#job.request;
@@ -87,7 +84,8 @@ class Search {
     const canUseTail = tail !== undefined && pattern === undefined && (until === undefined || isUntilNow === true);
     const options = { ...(canUseTail && { tail }), ...(since !== undefined && { sinceMs: Date.parse(since) }) };
     try {
-      for await (const lines of readContainerLines(this.#context.engine, source, options, new AbortController().signal))
+      const { signal } = new AbortController();
+      for await (const lines of readLinesInPeriod(this.#context.engine, source, period, options, signal))
         yield pattern === undefined ? lines : lines.filter(({ text }) => pattern.test(text));
     } catch (error) {
       // The container was removed after the search had started.

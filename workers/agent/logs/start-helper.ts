@@ -2,7 +2,8 @@
 // and a user's pattern can run for hours. In a separate process, the work cannot delay heartbeats and can be killed.
 
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
-import type { AttemptLog, ReadLogsRequest } from "#core/protocol/log-calls.ts";
+import type { ReadLogsRequest } from "#core/protocol/log-calls.ts";
+import type { LogPart, LogPeriod } from "./attempt-logs.ts";
 import type { ContainerLogSource } from "./container-lines.ts";
 
 export type HelperOptions = {
@@ -17,12 +18,13 @@ export type SearchJob = {
   readonly kind: "search";
   readonly request: ReadLogsRequest;
   /** The requested logs that are still in their containers. The others are in the archive. */
-  readonly containers: readonly { readonly log: AttemptLog; readonly source: ContainerLogSource }[];
+  readonly containers: readonly (LogPart & { readonly source: ContainerLogSource })[];
 };
-type SaveJob = {
+export type SaveJob = {
   readonly kind: "save";
   readonly source: ContainerLogSource;
-  readonly path: string;
+  /** One for each attempt, oldest first. */
+  readonly files: readonly (LogPeriod & { readonly path: string })[];
   readonly maxBytes: number;
 };
 

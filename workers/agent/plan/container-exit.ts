@@ -1,12 +1,18 @@
 // Classifies the exit of a container: the task's attempt (one run of its container) completed, failed, or was
 // interrupted by the host or the engine. Has no side effects.
 
-import { CLEAN_EXIT_MESSAGE, CLEAN_EXIT_RESTART_HINT } from "#core/facts/services/restarts.ts";
+import {
+  CLEAN_EXIT_MESSAGE,
+  CLEAN_EXIT_RESTART_HINT,
+  DONE_MESSAGE,
+  MAX_ONE_TIME_RUN_MS,
+} from "#core/facts/services/restarts.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import { lostNetworkReason } from "./base/shared-network.ts";
-import { endAttempt } from "./base/transitions.ts";
+import { type AttemptEnd, endAttempt } from "./base/transitions.ts";
 import type { PlanInput, ObservedContainer, TaskRun } from "./base/types.ts";
+import { endStartedAttempt, hasListened } from "./failed-start.ts";
 import { leaseExpiredReason, watchdogKillReason } from "./plan-lease.ts";
 import { exitReason, externalStopReason } from "./reasons.ts";
 
@@ -28,6 +34,28 @@ export function endAttemptOnExit(
   container: ObservedContainer,
   lastOutput: string,
 ): TaskRun {
+  const { startedAtMs = input.nowMs, finishedAtMs = input.nowMs } = container;
+  const ranMs = finishedAtMs - startedAtMs;
+  const end = classifyExit(input, assignment, run, container, lastOutput);
+  if (end.state !== "complete" || end.cause !== "exit" || !isDone(assignment, run, ranMs))
+    return endStartedAttempt(run, assignment, { container, ranMs }, end, input.nowMs);
+  const done = { ...end, reason: DONE_MESSAGE, changes: { ...end.changes, isDone: true } } as const;
+  return endAttempt(run, assignment, done, input.nowMs);
+}
+
+/** Failed starts do not count as runs, because a script often starts before its database. */
+function isDone({ mayFinish }: TaskAssignment, run: TaskRun, ranMs: number): boolean {
+  const isFirstRun = run.hasWorked !== true && run.status.hasExitedCleanly !== true;
+  return mayFinish === true && isFirstRun && ranMs <= MAX_ONE_TIME_RUN_MS && !hasListened(run);
+}
+
+function classifyExit(
+  input: PlanInput,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer,
+  lastOutput: string,
+): AttemptEnd {
   const exitCode = container.exitCode ?? 0;
   const changes: Partial<TaskStatus> = {
     containerId: container.id,
@@ -38,40 +66,29 @@ export function endAttemptOnExit(
     run.failureReason ??
     watchdogKillReason(input, assignment) ??
     (run.isLeaseExpired === undefined ? undefined : leaseExpiredReason(assignment.leaseMs ?? 0)) ??
-    lostNetworkReason(input, assignment, container);
+    lostNetworkReason(input, assignment, run, container);
   if (stopReason !== undefined) {
     const interrupted = run.failureReason === undefined;
     const cause = run.status.healthy === false ? "health_check" : "exit";
-    const end = { state: "failed", reason: stopReason, cause, interrupted, changes } as const;
-    return endAttempt(run, assignment, end, input.nowMs);
+    return { state: "failed", reason: stopReason, cause, interrupted, changes };
   }
   const rebooted = run.bootId !== input.bootId;
   const mayBeExternalStop = EXTERNAL_STOP_EXIT_CODES.has(exitCode) && container.oomKilled !== true;
   if (exitCode === 0 && (assignment.isJob || !(rebooted || container.isExitUnobserved === true))) {
     const externalStop = externalStopReason(container, assignment);
-    return endAttempt(
-      run,
-      assignment,
-      {
-        state: "complete",
-        reason: assignment.isJob ? "" : (externalStop ?? cleanExitReason(assignment)),
-        cause: externalStop === undefined ? "exit" : "external_stop",
-        interrupted: false,
-        changes: { containerId: container.id, exitCode },
-      },
-      input.nowMs,
-    );
+    return {
+      state: "complete",
+      reason: assignment.isJob ? "" : (externalStop ?? cleanExitReason(assignment)),
+      cause: externalStop === undefined ? "exit" : "external_stop",
+      interrupted: false,
+      changes: { containerId: container.id, exitCode },
+    };
   }
   if (mayBeExternalStop && (rebooted || container.isExitUnobserved === true)) {
     const reason = rebooted ? "the host rebooted" : "it was stopped while the container engine or the agent was down";
-    return endAttempt(run, assignment, { state: "failed", reason, interrupted: true, changes }, input.nowMs);
+    return { state: "failed", reason, interrupted: true, changes };
   }
-  return endAttempt(
-    run,
-    assignment,
-    { state: "failed", reason: exitReason(container, assignment), interrupted: false, changes },
-    input.nowMs,
-  );
+  return { state: "failed", reason: exitReason(container, assignment), interrupted: false, changes };
 }
 
 function cleanExitReason({ restart }: TaskAssignment): string {

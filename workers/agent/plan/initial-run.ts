@@ -3,8 +3,10 @@
 
 import type { TaskId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
-import { firstRun, isFinalState, nextAttempt } from "./base/transitions.ts";
-import { attemptOf, type PlanInput, type ObservedContainer, type TaskRun } from "./base/types.ts";
+import { withRestartDone } from "./base/restarted-container.ts";
+import { firstRun, isFinalState } from "./base/transitions.ts";
+import { attemptOf, isUp, type PlanInput, type ObservedContainer, type TaskRun } from "./base/types.ts";
+import { withRestart } from "./next-container.ts";
 
 /**
  * Returns the run record, normally built from the task's newest container. The coordinator's status is used instead in
@@ -14,30 +16,28 @@ import { attemptOf, type PlanInput, type ObservedContainer, type TaskRun } from 
  * be reassigned.
  */
 export function initialRun(input: PlanInput, taskId: TaskId, containers: readonly ObservedContainer[]): TaskRun {
-  const newestContainer = containers.toSorted((a, b) => attemptOf(b) - attemptOf(a))[0];
-  const coordinatorStatus = input.knownStatusOf(taskId);
+  // The task may have returned to an older container.
+  const latest = containers.toSorted((a, b) => Number(isUp(b)) - Number(isUp(a)) || attemptOf(b) - attemptOf(a))[0];
+  const known = input.knownStatusOf(taskId);
   const newRun = firstRun(taskId, input.bootId, input.nowMs);
-  const coordinatorKnowsAttemptEnded = (attempt: number): boolean =>
-    coordinatorStatus !== undefined &&
-    (attempt < coordinatorStatus.attempt ||
-      (attempt === coordinatorStatus.attempt && isFinalState(coordinatorStatus.state)));
-  if (
-    coordinatorStatus !== undefined &&
-    (newestContainer === undefined || coordinatorKnowsAttemptEnded(attemptOf(newestContainer)))
-  )
-    return fromCoordinatorStatus(coordinatorStatus, newRun, input);
-  if (newestContainer === undefined) return newRun;
-  return {
-    ...newRun,
-    status: { ...newRun.status, attempt: attemptOf(newestContainer), containerId: newestContainer.id },
-  };
+  const knowsAttemptEnded = (attempt: number): boolean =>
+    known !== undefined && (attempt < known.attempt || (attempt === known.attempt && isFinalState(known.state)));
+  if (known !== undefined && (latest === undefined || knowsAttemptEnded(attemptOf(latest))))
+    return fromCoordinatorStatus(known, newRun, containers.find(({ id }) => id === known.containerId) ?? latest);
+  if (latest === undefined) return newRun;
+  return { ...newRun, status: { ...newRun.status, attempt: attemptOf(latest), containerId: latest.id } };
 }
 
 /**
- * Restores a run record from the coordinator's status. If the attempt has ended, the next attempt starts now, because
- * the status does not say when that attempt is due. No attempt follows if the status is marked `exhausted`.
+ * Restores a run record from the coordinator's status. If the attempt has ended, the next attempt is due now, because
+ * the status does not say when. No attempt follows if the status is marked `exhausted`.
  */
-function fromCoordinatorStatus(coordinatorStatus: TaskStatus, newRun: TaskRun, { bootId, nowMs }: PlanInput): TaskRun {
-  const run = { ...newRun, status: coordinatorStatus };
-  return isFinalState(coordinatorStatus.state) && !coordinatorStatus.exhausted ? nextAttempt(run, bootId, nowMs) : run;
+function fromCoordinatorStatus(status: TaskStatus, newRun: TaskRun, container: ObservedContainer | undefined): TaskRun {
+  const { attemptAtMs: nowMs } = newRun;
+  const isDue = isFinalState(status.state) && !status.exhausted;
+  const run = { ...newRun, status, ...(isDue && { retryAtMs: nowMs }) };
+  if (container?.startedAtMs === undefined || attemptOf(container) >= status.attempt) return run;
+  const restarted = withRestart(run, container, container.startedAtMs);
+  if (status.startedAtMs === undefined) return restarted;
+  return container.id === status.containerId ? withRestartDone(restarted) : run;
 }

@@ -7,6 +7,7 @@ import type { TaskAssignment } from "#core/model/assignments.ts";
 import { splitDigest } from "#core/model/services/image.ts";
 import { advanceRun, markStartFailed, endAttempt, isFinalState } from "./base/transitions.ts";
 import type { ImageInspection, Operation, Outcome, PlanInput, DescribePortOwner, TaskRun } from "./base/types.ts";
+import { endFailedStart } from "./failed-start.ts";
 import { watchdogKillReason } from "./plan-lease.ts";
 import { startFailureReason } from "./reasons.ts";
 import { afterResize } from "./resize.ts";
@@ -52,17 +53,11 @@ export function applyOutcome(
   if (killReason !== undefined)
     return endAttempt(run, assignment, { state: "failed", reason: killReason, interrupted: true }, context.nowMs);
   const reason = startFailureReason(outcome.errorKind, outcome.reason, assignment, context.nodeName, context.portOwner);
-  return endAttempt(
-    run,
-    assignment,
-    {
-      state: "rejected",
-      reason: withDiskFullPrefix(reason),
-      cause: startFailureCause(outcome.reason),
-      interrupted: false,
-    },
-    context.nowMs,
-  );
+  const cause = startFailureCause(outcome.reason);
+  const end = { state: "rejected", reason: withDiskFullPrefix(reason), cause, interrupted: false } as const;
+  // An old container may refer to a network or a file that is gone. A taken port would stop a new one too.
+  const mayBeOutdated = outcome.isFromEngine === true && outcome.errorKind !== "port_taken";
+  return (mayBeOutdated ? endFailedStart : endAttempt)(run, assignment, end, context.nowMs);
 }
 
 /**

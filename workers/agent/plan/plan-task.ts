@@ -8,10 +8,16 @@ import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 import { MAX_EXPECTED_PAUSE_MS } from "#core/protocol/moment-calls.ts";
-import { isMainShuttingDown, lostNetworkReason } from "./base/shared-network.ts";
-import { advanceRun, markUnhealthy, endAttempt, isFinalState, nextAttempt, withDataCheck } from "./base/transitions.ts";
 import {
-  attemptOf,
+  awaitsRestart,
+  currentContainer,
+  isCurrentContainer,
+  mayBeStarting,
+  withRestartDone,
+} from "./base/restarted-container.ts";
+import { isMainShuttingDown, lostNetworkReason, withMainStart } from "./base/shared-network.ts";
+import { advanceRun, markUnhealthy, endAttempt, isFinalState, withDataCheck } from "./base/transitions.ts";
+import {
   isUp,
   type Operation,
   type PlanInput,
@@ -24,9 +30,11 @@ import {
 } from "./base/types.ts";
 import { endAttemptOnExit } from "./container-exit.ts";
 import { containerRequest, HOSTNAME_LABEL } from "./container-request.ts";
+import { lacksDependency } from "./failed-start.ts";
 import { planIgnoredSignal } from "./ignored-signal.ts";
 import { otherWriterReason, withImageVolumes } from "./image-volumes.ts";
 import { initialRun } from "./initial-run.ts";
+import { beginNextAttempt, containerToRemove, earlierContainers, withUsableContainer } from "./next-container.ts";
 import { planDrain } from "./plan-drain.ts";
 import { holdWaitReason } from "./plan-hold.ts";
 import { leaseWaitReason, clearLeaseExpiryIfRenewed, leaseExpiresAtMs, planLeaseExpiryStops } from "./plan-lease.ts";
@@ -155,25 +163,25 @@ function planShutdown(
   const { taskId } = assignment;
   const runningContainer = containers.find(isUp);
   if (runningContainer !== undefined) return planStop(input, assignment, run, runningContainer);
-  const unstartedContainer = containers.find((container) => container.state === "created");
+  const unstartedContainer = containers.find((one) => one.state === "created" || mayBeStarting(run, one));
   if (unstartedContainer !== undefined)
     return {
       run,
-      operations: [removeOperation(taskId, unstartedContainer, "it was never started")],
+      operations: [removeOperation(taskId, unstartedContainer, "it must not start any more")],
       isConverged: false,
     };
-  const current = currentContainer(run, containers);
-  const evicted = containers.find(({ imageId }) => input.evictedImageIds?.has(imageId));
+  const started = containers.filter((container) => !awaitsRestart(run, container));
+  const current = currentContainer(run, started);
   // Report that no further attempt follows (`exhausted`). Another task may be waiting for that, such as the next writer
   // of a volume.
   if (isFinalState(run.status.state))
     return {
       run: run.status.exhausted ? run : { ...run, status: { ...run.status, exhausted: true } },
-      operations: evicted === undefined ? [] : [removeOperation(taskId, evicted, "the disk has no room for its image")],
+      operations: removalsAfterShutdown(input, assignment, run, containers).slice(0, 1),
       isConverged: true,
     };
   if (current !== undefined && current.exitInfo === undefined)
-    return { run, operations: [readExitInfoOperation(taskId, current)], isConverged: false };
+    return { run, operations: [readExitInfoOperation(run, current)], isConverged: false };
   const {
     healthy,
     ignoresStopSignal: _ignores,
@@ -187,6 +195,20 @@ function planShutdown(
     ...(lastOutput !== "" && { lastOutput }),
   };
   return { run: advanceRun({ ...run, status }, "shutdown", input.nowMs, changes), operations: [], isConverged: true };
+}
+
+function removalsAfterShutdown(
+  { evictedImageIds }: PlanInput,
+  { taskId, isUpdated }: TaskAssignment,
+  run: TaskRun,
+  containers: readonly ObservedContainer[],
+): readonly Operation[] {
+  const evicted = containers.filter(({ imageId }) => evictedImageIds?.has(imageId));
+  const kept = isUpdated === true && run.kept !== undefined ? earlierContainers(run, containers) : [];
+  return [
+    ...evicted.map((container) => removeOperation(taskId, container, "the disk has no room for its image")),
+    ...kept.map((container) => removeOperation(taskId, container, "it was kept until the next update")),
+  ];
 }
 
 function planStop(input: PlanInput, assignment: TaskAssignment, run: TaskRun, container: ObservedContainer): TaskPlan {
@@ -214,7 +236,7 @@ function planRunning(
   let run = previousRun;
   if (isFinalState(run.status.state)) {
     if (!isRetryDue(run, input.nowMs)) {
-      const oldContainer = oldContainers(run, containers, 1)[0];
+      const oldContainer = containerToRemove(run, containers);
       return {
         run,
         operations:
@@ -227,11 +249,10 @@ function planRunning(
         ...(run.retryAtMs === undefined || run.status.exhausted ? {} : { wakeAtMs: run.retryAtMs }),
       };
     }
-    run = nextAttempt(run, input.bootId, input.nowMs);
+    run = beginNextAttempt(input, assignment, run, containers);
   }
-  const outdatedContainer = containers.find(
-    (container) => attemptOf(container) !== run.status.attempt && isUp(container),
-  );
+  run = withUsableContainer(input, assignment, run, containers);
+  const outdatedContainer = containers.find((container) => !isCurrentContainer(run, container) && isUp(container));
   if (outdatedContainer !== undefined)
     return {
       run,
@@ -240,7 +261,7 @@ function planRunning(
     };
   const plan = planAttempt(input, assignment, withImageVolumes(run, currentContainer(run, containers)), containers);
   if (plan.operations.length > 0) return plan;
-  const [oldContainer] = oldContainers(plan.run ?? run, containers, 1);
+  const oldContainer = containerToRemove(plan.run ?? run, containers);
   return oldContainer === undefined
     ? plan
     : { ...plan, operations: [removeOperation(taskId, oldContainer, "only the last ended attempt is kept")] };
@@ -272,11 +293,12 @@ function planAttempt(
       wakeAtMs: input.nowMs,
     };
   }
+  if (awaitsRestart(run, container)) return planRestart(input, assignment, run, container, containers);
   const lostNetworkPlan = planLostNetwork(input, assignment, run, container);
   if (lostNetworkPlan !== undefined) return lostNetworkPlan;
   switch (container.state) {
     case "created":
-      return planCreatedContainer(input, assignment, run, container, containers);
+      return planStart(input, assignment, run, container, containers);
     case "running":
     case "paused":
     case "restarting":
@@ -288,13 +310,18 @@ function planAttempt(
           operations: [stopOperation(taskId, container, "its process is gone", undefined)],
           isConverged: false,
         };
-      return planRunningContainer(input, assignment, withoutOutage(run), container);
+      return planRunningContainer(
+        input,
+        assignment,
+        withMainStart(input, withRestartDone(withoutOutage(run)), container),
+        container,
+      );
     case "removing":
       return { run, operations: [], isConverged: false };
     case "exited":
     case "dead":
       if (container.exitInfo === undefined)
-        return { run, operations: [readExitInfoOperation(taskId, container)], isConverged: false };
+        return { run, operations: [readExitInfoOperation(run, container)], isConverged: false };
       return {
         run: endAttemptOnExit(
           input,
@@ -320,7 +347,7 @@ function planLostNetwork(
   run: TaskRun,
   container: ObservedContainer,
 ): TaskPlan | undefined {
-  const reason = lostNetworkReason(input, assignment, container);
+  const reason = lostNetworkReason(input, assignment, run, container);
   if (reason === undefined) return undefined;
   if (isUp(container))
     return {
@@ -334,6 +361,48 @@ function planLostNetwork(
 }
 
 function planCreate(input: PlanInput, assignment: TaskAssignment, run: TaskRun): TaskPlan {
+  return planPrepared(input, assignment, run, (prepared) => {
+    const { taskId } = assignment;
+    // A restored coordinator may not know which volumes the task has taken over.
+    const { imageVolumes } = run.status;
+    const request = containerRequest(
+      input,
+      { ...assignment, ...(imageVolumes && { imageVolumes }) },
+      run.status.attempt,
+    );
+    return {
+      run: prepared,
+      operations: [{ kind: "create", pool: "start", resourceKey: taskResourceKey(taskId), taskId, request }],
+      isConverged: false,
+    };
+  });
+}
+
+/** Starts the container of an earlier attempt, after the same checks as a new one, and with the task's present limits. */
+function planRestart(
+  input: PlanInput,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer,
+  containers: readonly ObservedContainer[],
+): TaskPlan {
+  // A start with an unknown result may hold the ports already.
+  if (run.status.state === "starting" && run.bootId === input.bootId && assignment.hostPorts.length > 0)
+    return planStart(input, assignment, run, container, containers);
+  return planPrepared(input, assignment, run, (prepared) => {
+    const resize = planResize(assignment, prepared, container, input.nowMs);
+    if (resize.operation === undefined) return planStart(input, assignment, prepared, container, containers);
+    return { run: resize.run, operations: [resize.operation], isConverged: false };
+  });
+}
+
+/** Provides what a container needs before it is created or started again, and then continues with `planNext`. */
+function planPrepared(
+  input: PlanInput,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  planNext: (prepared: TaskRun) => TaskPlan,
+): TaskPlan {
   // Inspection results must be newer than the attempt's start time. If the wall clock was set back, move that time back
   // too, or the inspections would repeat forever.
   const clampedRun = run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;
@@ -368,25 +437,12 @@ function planCreate(input: PlanInput, assignment: TaskAssignment, run: TaskRun):
         operations: preparation.operations.filter((operation) => !input.busyResourceKeys.has(operation.resourceKey)),
         isConverged: false,
       };
-    case "ready": {
-      const { taskId } = assignment;
-      // A restored coordinator may not know which volumes the task has taken over.
-      const { imageVolumes } = run.status;
-      const request = containerRequest(
-        input,
-        { ...assignment, ...(imageVolumes && { imageVolumes }) },
-        run.status.attempt,
-      );
-      return {
-        run: preparing,
-        operations: [{ kind: "create", pool: "start", resourceKey: taskResourceKey(taskId), taskId, request }],
-        isConverged: false,
-      };
-    }
+    case "ready":
+      return planNext(preparing);
   }
 }
 
-function planCreatedContainer(
+function planStart(
   input: PlanInput,
   assignment: TaskAssignment,
   run: TaskRun,
@@ -414,10 +470,18 @@ function planCreatedContainer(
     ...clearedReason,
   });
   return {
-    run: starting,
-    operations: [startOperation(assignment.taskId, container, run.status.state === "starting")],
+    run: withMainStart(
+      input,
+      lacksDependency(input, assignment) ? withLackedDependency(starting) : starting,
+      container,
+    ),
+    operations: [startOperation(assignment, container, run.status.state === "starting")],
     isConverged: false,
   };
+}
+
+function withLackedDependency(run: TaskRun): TaskRun {
+  return run.lackedDependency === true ? run : { ...run, lackedDependency: true };
 }
 
 function planRunningContainer(
@@ -516,23 +580,4 @@ function planHealth(
   const { run: asked, frontTargets } = planFrontRequests(input, assignment, withCheckResult(run, health), container);
   const plan = planReadiness(input, assignment, asked, container, health);
   return { operations: [], isConverged: true, frontTargets, ...probeOf(assignment, plan.run, container), ...plan };
-}
-
-function currentContainer(run: TaskRun, containers: readonly ObservedContainer[]): ObservedContainer | undefined {
-  return containers.find((container) => attemptOf(container) === run.status.attempt);
-}
-
-/**
- * Returns the stopped containers of earlier attempts that can be removed. The newest `keepCount` containers are not
- * returned, so that the last failure can still be examined with Docker.
- */
-function oldContainers(
-  run: TaskRun,
-  containers: readonly ObservedContainer[],
-  keepCount: number,
-): readonly ObservedContainer[] {
-  const stopped = containers.filter(
-    (container) => attemptOf(container) !== run.status.attempt && !isUp(container) && container.state !== "removing",
-  );
-  return stopped.toSorted((a, b) => attemptOf(b) - attemptOf(a)).slice(keepCount);
 }

@@ -3,28 +3,30 @@
 
 import type { TaskId } from "#core/base/ids.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import { mayBeStarting } from "./base/restarted-container.ts";
 import type { PlanInput, ObservedContainer } from "./base/types.ts";
+
+type Input = Pick<PlanInput, "tasks" | "runs" | "containers">;
 
 /**
  * Returns whether a task may be started. A task with `onlyPrepare` gets a container, but may start only when all the
  * tasks that it replaces on this node (`after`) have ended.
  */
-export function mayStartNow(
-  input: Pick<PlanInput, "tasks" | "containers">,
-  { onlyPrepare, after }: TaskAssignment,
-): boolean {
+export function mayStartNow(input: Input, { onlyPrepare, after }: TaskAssignment): boolean {
   if (onlyPrepare !== true) return true;
   return after?.every((taskId) => hasEnded(input, taskId)) === true;
 }
 
 /**
- * Returns whether a task will not be started again and all its containers have exited. A container in the state
- * `created` does not count as exited, because Docker may be starting it.
+ * Returns whether a task will not be started again and all its containers have exited. A container that Docker
+ * may be starting does not count as exited.
  */
-function hasEnded({ tasks, containers }: Pick<PlanInput, "tasks" | "containers">, taskId: TaskId): boolean {
+function hasEnded({ tasks, runs, containers }: Input, taskId: TaskId): boolean {
   if (tasks.get(taskId)?.desired === "running") return false;
   return containers.every(
-    (container) => container.labels["davit.task"] !== taskId || hasExitedAndReleasedPorts(container),
+    (container) =>
+      container.labels["davit.task"] !== taskId ||
+      (hasExitedAndReleasedPorts(container) && !mayBeStarting(runs.get(taskId), container)),
   );
 }
 

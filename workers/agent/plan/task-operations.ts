@@ -2,9 +2,12 @@
 // `resourceKey` run one at a time, and each `pool` has its own concurrency limit.
 
 import type { TaskId } from "#core/base/ids.ts";
+import { optionalField } from "#core/base/optional-field.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import { stopTimeoutMs } from "#core/model/functions/function.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
-import { type Operation, type ObservedContainer, taskResourceKey } from "./base/types.ts";
+import { currentRestart } from "./base/restarted-container.ts";
+import { type Operation, type ObservedContainer, type TaskRun, taskResourceKey } from "./base/types.ts";
 
 /**
  * Stops a container with the grace period and hooks of the task's spec. Without a spec, the container's own stop
@@ -40,17 +43,24 @@ export function removeOperation(taskId: TaskId, container: ObservedContainer, re
 }
 
 /** Reads the exit details and last log lines of an exited container. */
-export function readExitInfoOperation(taskId: TaskId, container: ObservedContainer): Operation {
+export function readExitInfoOperation(run: TaskRun, container: ObservedContainer): Operation {
+  const taskId = run.status.id;
   return {
     kind: "readExitInfo",
     pool: "inspect",
     resourceKey: taskResourceKey(taskId),
     taskId,
     containerId: container.id,
+    ...optionalField("sinceMs", currentRestart(run)?.sinceMs),
   };
 }
 
-export function startOperation(taskId: TaskId, container: ObservedContainer, isRetry: boolean): Operation {
+export function startOperation(
+  { taskId, container: { mounts } }: TaskAssignment,
+  container: ObservedContainer,
+  isRetry: boolean,
+): Operation {
+  const { state, startedAtMs: earlierStartMs } = container;
   return {
     kind: "start",
     pool: "start",
@@ -58,6 +68,7 @@ export function startOperation(taskId: TaskId, container: ObservedContainer, isR
     taskId,
     containerId: container.id,
     isRetry,
+    ...(state === "exited" && earlierStartMs !== undefined && { again: { earlierStartMs, mounts } }),
   };
 }
 

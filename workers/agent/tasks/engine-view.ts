@@ -104,8 +104,11 @@ export class EngineView {
     const container = await this.#engine.inspectContainer(id);
     if (container === undefined) return void this.#containers.delete(id);
     if (container.imageId !== "") this.usedImageIds.add(container.imageId);
-    const cached = this.#containers.get(id);
+    const known = this.#containers.get(id);
+    // What is known about an exit does not apply once the container has started again.
     const isExited = hasExited(container);
+    const isEarlierRun = known && hasExited(known) && (!isExited || known.startedAtMs !== container.startedAtMs);
+    const cached = isEarlierRun === true ? undefined : known;
     const exitInfoField = isExited && cached?.exitInfo !== undefined ? { exitInfo: cached.exitInfo } : {};
     const unobservedField =
       isExited && (cached?.isExitUnobserved === true || (isAfterOutage && !(cached !== undefined && hasExited(cached))))

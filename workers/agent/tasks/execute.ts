@@ -8,6 +8,7 @@ import { registryOf } from "#core/model/access/registry-key.ts";
 import type { LoginsAssignment, VolumeAssignment } from "#core/model/assignments.ts";
 import type { DataCheck } from "#core/model/records.ts";
 import { isClusterImage } from "#core/model/services/image.ts";
+import type { Mount } from "#core/model/services/mounts.ts";
 import type { Clock } from "#ports/clock.ts";
 import {
   type ContainerEngine,
@@ -78,7 +79,7 @@ export type ExecuteContext = {
   readonly withCgroup: (request: ContainerRequest) => Promise<ContainerRequest>;
   /** Returns whether a task may still be started. The result can change, so call this again after an await. */
   readonly mayStart: (taskId: TaskId) => boolean;
-  /** Writes the agent's record of each task to disk. Called before a container is created, resized or removed. */
+  /** Writes the agent's record of each task to disk. Called before a container is created, restarted, resized or removed. */
   readonly flushRunRecords: () => Promise<void>;
   readonly downloads: SlowDownloads;
   readonly futilePulls: FutilePulls;
@@ -94,7 +95,12 @@ export async function execute(context: ExecuteContext, operation: Operation): Pr
   try {
     return await dispatch(context, operation);
   } catch (error) {
-    return { ok: false, errorKind: errorKindOf(error), reason: reasonOf(error) };
+    return {
+      ok: false,
+      errorKind: errorKindOf(error),
+      reason: reasonOf(error),
+      ...(error instanceof EngineError && { isFromEngine: true }),
+    };
   }
 }
 
@@ -259,8 +265,14 @@ async function runContainerOperation(
         await view.inspect(operation.containerId);
         // Starting an exited container would run it a second time. The task may also have been asked to stop in the
         // meantime.
-        if (view.container(operation.containerId)?.state !== "created" || !mayStart(operation.taskId))
-          return { ok: true };
+        const { state, startedAtMs } = view.container(operation.containerId) ?? {};
+        const isUnstarted =
+          state === "created" || (state === "exited" && startedAtMs === operation.again?.earlierStartMs);
+        if (!isUnstarted || !mayStart(operation.taskId)) return { ok: true };
+      }
+      if (operation.again !== undefined) {
+        await flushRunRecords();
+        await prepareFiles(context, operation.again.mounts);
       }
       await context.checkAndRecordVolumeUse(operation.taskId);
       await context.restoreSecrets(operation.taskId);
@@ -319,17 +331,21 @@ export async function createContainer(context: CreateContext, given: ContainerRe
 }
 
 /** Prepares the files that the container mounts. Returns their host paths, keyed by the path in the container. */
-async function prepareMounts(
-  { configs, secrets, folders, containerNetwork }: CreateContext,
-  request: ContainerRequest,
-): Promise<HostPathsByTarget> {
-  const { task, main } = request;
+async function prepareMounts(context: CreateContext, { task, main }: ContainerRequest): Promise<HostPathsByTarget> {
+  const { containerNetwork } = context;
   // A sidecar shares the network of a main container, and mounts that container's resolv.conf. Without this mount,
   // Docker would give the sidecar the same file, but writable.
   const hasOwnResolvConf = task.container.mounts.some(({ target }) => target === RESOLV_CONF);
   const resolvConfPath = containerNetwork.findResolvConfPath(main === undefined || hasOwnResolvConf ? task : main.task);
-  const paths: Record<string, string> = resolvConfPath === undefined ? {} : { [RESOLV_CONF]: resolvConfPath };
-  for (const mount of request.task.container.mounts)
+  return { ...optionalField(RESOLV_CONF, resolvConfPath), ...(await prepareFiles(context, task.container.mounts)) };
+}
+
+async function prepareFiles(
+  { configs, secrets, folders }: CreateContext,
+  mounts: readonly Mount[],
+): Promise<HostPathsByTarget> {
+  const paths: Record<string, string> = {};
+  for (const mount of mounts)
     if (mount.kind === "folder" && mount.image !== undefined)
       paths[mount.target] = await requireFolders(folders).prepareMount(mount.image);
     else if (mount.kind === "config" || mount.kind === "folder")
@@ -386,13 +402,13 @@ async function stop(context: ExecuteContext, operation: OperationOf<"stop">): Pr
 /** Caches an exited container's state and last log lines. */
 async function collectExitInfo(
   context: ExecuteContext,
-  { taskId, containerId }: OperationOf<"readExitInfo">,
+  { taskId, containerId, sinceMs }: OperationOf<"readExitInfo">,
 ): Promise<void> {
   const { engine, view } = context;
   await view.inspect(containerId);
   const container = view.container(containerId);
   if (container === undefined) return;
-  const lastOutput = await readLastLogLines(engine, containerId, container.tty === true);
+  const lastOutput = await readLastLogLines(engine, containerId, container.tty === true, sinceMs);
   const dataCheck = await context.checkData(taskId);
   view.put({ ...container, exitInfo: { lastOutput, ...(dataCheck && { dataCheck }) } });
 }

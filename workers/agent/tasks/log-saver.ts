@@ -6,7 +6,7 @@ import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts"
 import type { Clock } from "#ports/clock.ts";
 import { EngineError } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
-import type { ObservedContainer } from "../plan/base/types.ts";
+import type { ObservedContainer, TaskRun } from "../plan/base/types.ts";
 
 /** The longest time that a removal waits. Saving a log of Docker's default maximum, 30 MB, takes a few seconds. */
 export const SAVE_TIMEOUT_MS = 15_000;
@@ -14,10 +14,13 @@ export const SAVE_TIMEOUT_MS = 15_000;
 const MAX_TRIES = 3;
 const RETRY_DELAY_MS = 2_000;
 
+/** What the agent still knows about a container's task. */
+export type LoggedTask = { readonly assignment?: TaskAssignment | undefined; readonly run?: TaskRun | undefined };
+
 /** The part of the log archive that the reconciler uses. */
 export interface LogStore {
   configure(node: NodeAssignment): void;
-  save(container: ObservedContainer, assignment: TaskAssignment | undefined, signal: AbortSignal): Promise<void>;
+  save(container: ObservedContainer, task: LoggedTask, signal: AbortSignal): Promise<void>;
 }
 
 type SaveState = { readonly phase: "saving" | "failed" | "done"; readonly tries: number };
@@ -45,14 +48,14 @@ export class LogSaver {
   }
 
   /** Returns false while the container's log is not saved yet, and starts saving it. */
-  mayRemove(container: ObservedContainer, assignment: TaskAssignment | undefined): boolean {
+  mayRemove(container: ObservedContainer, task: LoggedTask): boolean {
     const state = this.#states.get(container.id);
     if (container.state === "created" || state?.phase === "done") return true;
-    if (state?.phase !== "saving") void this.#save(container, assignment, (state?.tries ?? 0) + 1);
+    if (state?.phase !== "saving") void this.#save(container, task, (state?.tries ?? 0) + 1);
     return false;
   }
 
-  async #save(container: ObservedContainer, assignment: TaskAssignment | undefined, tries: number): Promise<void> {
+  async #save(container: ObservedContainer, task: LoggedTask, tries: number): Promise<void> {
     const { store, clock, log, onChange } = this.#options;
     this.#states.set(container.id, { phase: "saving", tries });
     const abort = new AbortController();
@@ -63,7 +66,7 @@ export class LogSaver {
     });
     let shouldRetry = false;
     try {
-      await Promise.race([timeout.promise, store.save(container, assignment, abort.signal)]);
+      await Promise.race([timeout.promise, store.save(container, task, abort.signal)]);
     } catch (error) {
       shouldRetry = error instanceof EngineError && error.kind === "unreachable" && tries < MAX_TRIES;
       log.warn("cannot save the whole log of a container", { container: container.name, reason: reasonOf(error) });

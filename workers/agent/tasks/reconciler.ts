@@ -71,6 +71,7 @@ type ReconcilerParts = {
    */
   readonly leaseLeftMs: (leaseMs: number) => number;
   readonly dataWaitReason: PlanInput["dataWaitReason"];
+  readonly endpointsOf: PlanInput["endpointsOf"];
   /** Gives each task with a lease its own cgroup, which the watchdog monitors. */
   readonly fence: TaskFence;
   /** Called when Docker stops responding. No operation is started until `resume`. */
@@ -226,6 +227,7 @@ export class Reconciler {
       watchdog: this.#context.watchdog,
       describePortOwner: (port, hostIp) => (portOwnerLookup ??= portOwners())(port, hostIp),
       dataWaitReason: this.#context.dataWaitReason,
+      endpointsOf: this.#context.endpointsOf,
       nowMs: clock.nowMs(),
     };
   }
@@ -257,11 +259,10 @@ export class Reconciler {
   /** Whether the operation removes a container whose log is still being saved. */
   #waitsForLog(operation: Operation): boolean {
     if (operation.kind !== "remove" || operation.taskId === undefined) return false;
-    const { view, assignments } = this.#context;
+    const { view, assignments, runs } = this.#context;
     const container = view.container(operation.containerId);
-    return (
-      container !== undefined && this.#logSaver?.mayRemove(container, assignments.tasks.get(operation.taskId)) === false
-    );
+    const task = { assignment: assignments.tasks.get(operation.taskId), run: runs.all.get(operation.taskId) };
+    return container !== undefined && this.#logSaver?.mayRemove(container, task) === false;
   }
 
   async #run(operation: Operation): Promise<void> {
@@ -346,10 +347,10 @@ export class Reconciler {
   }
 
   #mayStart(taskId: TaskId): boolean {
-    const { assignments, view } = this.#context;
+    const { assignments, runs, view } = this.#context;
     const assignment = assignments.tasks.get(taskId);
     if (assignment?.desired !== "running" || leaseWaitReason(this.#context, assignment) !== undefined) return false;
-    return mayStartNow({ tasks: assignments.tasks, containers: view.containers }, assignment);
+    return mayStartNow({ tasks: assignments.tasks, runs: runs.all, containers: view.containers }, assignment);
   }
 
   #fetchConfig(config: string): Promise<Uint8Array> {

@@ -61,6 +61,7 @@ function redactSpec(spec: ServiceSpec, keyed: KeyedHash): ServiceSpec {
     replaceAfterMs: "shown",
     unpinned: "shown",
     automatic: "shown",
+    hasDefaultRestart: "shown",
     scale: "shown",
     autoscale: "shown",
     rebalance: "shown",

@@ -76,11 +76,16 @@ export const start = buildCommand<Flags, string[], CliContext>({
   },
 });
 
-async function hasExitedTasksOnly(context: CliContext, { id, mode }: ServiceView): Promise<boolean> {
+async function hasExitedTasksOnly(
+  context: CliContext,
+  { id, mode, desired, completed }: ServiceView,
+): Promise<boolean> {
   if (isJobMode(mode)) return false;
+  // Its tasks may have gone with their node.
+  if (completed === desired) return true;
   const client = await context.client();
   const tasks = (await client("GET /v1/services/{ref}/tasks", { ref: id })).filter(
-    ({ desired }) => desired === "running",
+    (task) => task.desired === "running",
   );
   return tasks.length > 0 && tasks.every((task) => task.state === "complete" || hasAttemptFailed(task));
 }

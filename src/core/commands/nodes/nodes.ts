@@ -22,6 +22,7 @@ import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "../
 import { type Command, type CommandOutcome, eventOf, outcomeOf, standardEvent, unchanged } from "../base/command.ts";
 import { findByNameOrId } from "../base/resolve.ts";
 import { patchMap } from "../services/services.ts";
+import { keepDone } from "../volumes/completed-services.ts";
 import { passPinsTo } from "../volumes/host-data.ts";
 import { removeNodeFromDeletion } from "../volumes/volume-deletions.ts";
 import { describeEdgeChanges, patchedEdgeFields } from "./edge-settings.ts";
@@ -184,6 +185,7 @@ export function confirmDead(input: { readonly ref: string; readonly isConnected:
       if (!deepEqual(next, cluster)) changeSet.addChange(putCluster(next));
     }
     const record = changeSet.replace("node", node, { ...node, confirmedDeadAtMs: nowMs });
+    keepDone(state, changeSet, [node.id]);
     changeSet.addEvent(standardEvent("node.confirmed_dead", record, "its tasks are replaced at once"));
     return changeSet.finish(record);
   };
@@ -218,6 +220,7 @@ export function removeNode(
     const node = findByNameOrId("node", state.node.values(), id);
     const changeSet = new ChangeSet();
     changeSet.remove("node", node);
+    keepDone(state, changeSet, [node.id]);
     changeSet.addChange({ op: "delete", kind: "nodeStatus", id: node.id });
     changeSet.addChange({ op: "put", kind: "quarantinedAddress", record: { id: node.subnet } });
     const remainingVolumes = volumesOnlyOn(state, node.id).filter(

@@ -79,13 +79,18 @@ const DESCRIBERS: readonly { readonly path: string; readonly describe: (before: 
 /** Returns the differences in a fixed order. Ignores `mode`: see `describeModeChange`. */
 export function describeSpecChange(before: ServiceSpec, after: ServiceSpec): readonly string[] {
   const areBothKnown = before.automatic !== undefined && after.automatic !== undefined;
-  const shown = ({ mode: _mode, automatic = [], ...spec }: ServiceSpec): object => {
+  const isRestartKnown = before.hasDefaultRestart !== undefined && after.hasDefaultRestart !== undefined;
+  const shown = ({ mode: _mode, automatic = [], hasDefaultRestart, ...spec }: ServiceSpec): object => {
     const policies = { ...spec, automatic: areBothKnown ? automatic : [] };
     const order = chosenOrderOf(policies) ?? "automatic";
     const failureAction = chosenFailureActionOf(policies) ?? "automatic";
     const rollbackOrder = policies.automatic.includes("rollbackOrder") ? "automatic" : spec.rollback.order;
     return {
       ...spec,
+      template: {
+        ...spec.template,
+        restart: { ...spec.template.restart, isDefault: isRestartKnown && hasDefaultRestart },
+      },
       reach: spec.reach ?? {},
       update: { ...spec.update, order, failureAction },
       rollback: { ...spec.rollback, order: rollbackOrder },

@@ -5,6 +5,7 @@ import type { Service, ServiceVersion } from "../../model/records.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { servicesAwaiting, slotsOf } from "./completion.ts";
 import { runsOf } from "./jobs.ts";
+import { isKeptRunningBy } from "./restarts.ts";
 
 /** Returns the service with `completedVersions` brought up to date. Call it before the service leaves a version. */
 export function withCompletedVersions(state: State, service: Service): Service {
@@ -41,8 +42,9 @@ export function withSkipIfCompleted(state: State, service: Service, version: num
 /** Carries a skipped run over to a new version that has the same tasks, as after a change of labels. */
 export function inheritedSkip(state: State, service: Service, next: ServiceVersion): Pick<Service, "skippedRun"> {
   const { id, version, skippedRun } = service;
-  const hasSameTasks = state.serviceVersion.get(versionKey(id, version))?.templateHash === next.templateHash;
-  return skippedRun?.version === version && hasSameTasks
+  const current = state.serviceVersion.get(versionKey(id, version));
+  const hasSameTasks = current?.templateHash === next.templateHash;
+  return skippedRun?.version === version && hasSameTasks && !isKeptRunningBy(current.spec, next.spec)
     ? { skippedRun: { ...skippedRun, version: next.version } }
     : {};
 }

@@ -238,7 +238,8 @@ function checkServiceDependency(world: World, target: Service, { condition }: De
       return tasks.some(hasStarted) ? undefined : { reason: "none of its tasks has started yet", hasFailed: isStuck };
     }
     case "service_healthy":
-      return tasks.some((task) => isHealthy(world, task))
+      // A program that is done may have ended before its first check.
+      return tasks.some((task) => isHealthy(world, task) || state.taskStatus.get(task.id)?.isDone === true)
         ? undefined
         : { reason: "none of its tasks is healthy yet", hasFailed: isStuck };
     case "service_completed_successfully": {

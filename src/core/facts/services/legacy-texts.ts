@@ -20,6 +20,11 @@ export function legacyTaskFailureCause(reason: string, isRejected: boolean): Tas
   return cause ?? (isRejected || /^(start|create) container/.test(reason) ? startFailureCause(reason) : "exit");
 }
 
+/** Agents up to 0.6.0 do not report `hasExitedCleanly`. */
+export function isLegacyCleanExit(reason: string): boolean {
+  return reason.startsWith("it ended by itself with exit code 0, and its restart policy starts it again");
+}
+
 /** Agents and coordinators up to 0.3.0 send these errors without their kind. */
 export function legacyErrorKind(message: string): ErrorKind | undefined {
   if (message === "a standby is being added or removed") return "standby_busy";

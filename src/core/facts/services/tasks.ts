@@ -12,6 +12,7 @@ import type { TaskTemplate } from "../../model/services/service-spec.ts";
 import { type State, versionKey, type World } from "../../model/world.ts";
 import { engineDownCondition, isLost } from "../nodes/nodes.ts";
 import { legacyTaskFailureCause } from "./legacy-texts.ts";
+import { isKeptRunning } from "./restarts.ts";
 import { SERVER_ERROR_STATUS } from "./served-ports.ts";
 
 /** Returns the task template of the task's service version. */
@@ -151,12 +152,13 @@ export function isStartFailure(cause: TaskFailureCause | undefined): boolean {
 }
 
 /**
- * Whether the task exited successfully and its restart policy does not restart it. `exhausted` means that no further
- * attempt follows.
+ * Whether the task exited successfully, and is done or has a restart policy that does not restart it. `exhausted` means
+ * that no further attempt follows.
  */
 export function isCompleted(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
   if (status?.exhausted !== true) return false;
+  if (status.isDone === true) return !isKeptRunning(state, task);
   const condition = templateOf(state, task)?.restart.condition;
   return status.state === "complete" && condition !== "any";
 }

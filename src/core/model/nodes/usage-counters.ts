@@ -12,7 +12,7 @@ export type Counters = {
 };
 
 export type TaskCounters = Counters & {
-  /** Each attempt has a new container, whose counters start at zero. */
+  /** The counters start at zero with each new container, and when it starts again, which `ageMs` shows. */
   readonly containerId: string;
   /** Time since the container started. */
   readonly ageMs: number;

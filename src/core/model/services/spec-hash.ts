@@ -5,7 +5,7 @@ import { canonicalJson, deepEqual } from "../../base/canonical.ts";
 import type { ServiceMode, ServiceSpec } from "./service-spec.ts";
 
 export type SpecHashes = {
-  /** Hash of the whole spec except the number of replicas and `automatic`. Compare it with `hasSameSpec`. */
+  /** Hash of the whole spec except the number of replicas and the fields that `hasSameSpec` compares. */
   readonly hash: string;
   /** Hash of the task template. Tasks are replaced only if this changes. */
   readonly templateHash: string;
@@ -18,21 +18,25 @@ type Hash = (text: string) => string;
 const knownHashes = new WeakMap<object, { readonly hash: Hash; readonly digest: string }>();
 
 export function specHashes(spec: ServiceSpec, hash: Hash): SpecHashes {
-  const { automatic: _automatic, ...hashed } = spec;
+  const { automatic: _automatic, hasDefaultRestart: _hasDefault, ...hashed } = spec;
   return {
     hash: hashOnce(spec, { ...hashed, mode: withoutReplicas(spec.mode) }, hash),
     templateHash: templateHashOf(spec, hash),
   };
 }
 
-/** Releases before 0.5.0 neither store nor send `automatic`. An unchanged Compose file must stay unchanged for both. */
+/**
+ * Releases before 0.5.0 neither store nor send `automatic`, nor do those before 0.7.0 `hasDefaultRestart`. An unchanged
+ * Compose file must stay unchanged for them.
+ */
 export function hasSameSpec(
   stored: { readonly spec: ServiceSpec; readonly hash: string },
   spec: ServiceSpec,
   hash: Hash,
 ): boolean {
-  const [before, after] = [stored.spec.automatic, spec.automatic];
-  return stored.hash === specHashes(spec, hash).hash && deepEqual(before ?? after, after ?? before);
+  const isSame = (field: "automatic" | "hasDefaultRestart"): boolean =>
+    deepEqual(stored.spec[field] ?? spec[field], spec[field] ?? stored.spec[field]);
+  return stored.hash === specHashes(spec, hash).hash && isSame("automatic") && isSame("hasDefaultRestart");
 }
 
 export function templateHashOf({ template }: ServiceSpec, hash: Hash): string {

@@ -16,6 +16,7 @@ import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts
 import { type Wait, waitFields } from "../view/wait.ts";
 import { expectedPortsField } from "./expected-ports.ts";
 import { maxRestartsField } from "./migrations.ts";
+import { oneTimeRunFields } from "./one-time-runs.ts";
 import { requiredPortsField } from "./required-ports.ts";
 import { routeCheckField } from "./route-checks.ts";
 import type { Step, GapFields } from "./step.ts";
@@ -110,6 +111,7 @@ export class PlanBuilder {
       ...(input.version === service.version ? routeCheckField(snapshot, input.slot) : {}),
       ...expectedPortsField(this.view, snapshot, version),
       ...maxRestartsField(this.view, snapshot, spec, input.cause),
+      ...oneTimeRunFields(this.view, snapshot, version),
       ...(input.replaces === undefined ? {} : { replaces: input.replaces }),
       ...(input.boundNodeId === undefined ? {} : { boundNodeId: input.boundNodeId }),
       ...(input.run === undefined ? {} : { run: input.run }),

@@ -13,6 +13,7 @@ import { type Command, type CommandContext, eventOf, outcomeOf } from "../../com
 import { imageUses } from "../../commands/images/images.ts";
 import { applyRollback, checkNothingRemoved } from "../../commands/services/services.ts";
 import { deploymentChanges } from "../../commands/stacks/record-deployment.ts";
+import { keepDone } from "../../commands/volumes/completed-services.ts";
 import { describeItem } from "../../facts/cluster/rebuild.ts";
 import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { mainSiteNodes } from "../../facts/nodes/sites.ts";
@@ -51,7 +52,18 @@ export function prepareRebuild(backupAtMs: number): Command<Rebuild> {
       origin: { id: context.newId(), runId: run.id },
       rebuild,
     };
-    const changes = [...reverted.changes, ...forgetOldHosts(state, items, context.nowMs), putCluster(cluster)];
+    const done = new ChangeSet();
+    keepDone(
+      state,
+      done,
+      [...state.node.values()].map(({ id }) => id),
+    );
+    const changes = [
+      ...reverted.changes,
+      ...done.finish(undefined).changes,
+      ...forgetOldHosts(state, items, context.nowMs),
+      putCluster(cluster),
+    ];
     const event = eventOf("cluster.rebuilt", cluster, `the cluster is rebuilt from its backup in ${backup.repository}`);
     return outcomeOf(rebuild, changes, [event]);
   };

@@ -83,8 +83,10 @@ export function isSameView(a: NetworkView, b: NetworkView): boolean {
 }
 
 /** Returns the endpoints of all services in the routes. */
-export function endpointsOf(routes: Routes["sections"]): readonly Endpoint[] {
-  return Object.values(routes).flatMap(({ content }) => (content.kind === "service" ? content.endpoints : []));
+export function endpointsOf(routes: Routes["sections"], onlyService?: string): readonly Endpoint[] {
+  return Object.values(routes).flatMap(({ content }) =>
+    content.kind === "service" && content.name === (onlyService ?? content.name) ? content.endpoints : [],
+  );
 }
 
 /**

@@ -15,7 +15,8 @@ export const MAX_RETRY_TIMESTAMPS = 100;
 
 export type EndedAttempt = {
   readonly policy: RestartPolicy;
-  readonly isJob: boolean;
+  /** True for a job, and for a program that is done. */
+  readonly runsOnce: boolean;
   readonly succeeded: boolean;
   /** True if the host or Docker ended the attempt. It does not count as a failure and is retried without delay. */
   readonly interrupted: boolean;
@@ -29,9 +30,9 @@ export type RetryDecision =
 /** Decides whether and when an ended attempt is retried. */
 export function decideRetry(run: TaskRun, attempt: EndedAttempt): RetryDecision {
   const { policy, nowMs } = attempt;
-  if (attempt.succeeded && (attempt.isJob || policy.condition === "on-failure"))
+  if (attempt.succeeded && (attempt.runsOnce || policy.condition === "on-failure"))
     return { isLastAttempt: true, reason: "" };
-  if (attempt.interrupted && !(attempt.isJob && policy.condition === "none"))
+  if (attempt.interrupted && !(attempt.runsOnce && policy.condition === "none"))
     return { retryAtMs: nowMs, quickExitsInARow: 0 };
   if (policy.condition === "none")
     return { isLastAttempt: true, reason: attempt.succeeded ? "" : "it gets no further attempt" };

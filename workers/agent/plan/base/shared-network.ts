@@ -5,7 +5,7 @@
 import { asId } from "#core/base/ids.ts";
 import { mountSharedWithSidecars } from "#core/facts/services/sidecars.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { isUp, type ObservedContainer, type PlanInput } from "./types.ts";
+import { isUp, type ObservedContainer, type PlanInput, type TaskRun } from "./types.ts";
 
 /** Every container has the address that it was created with in this label. */
 export const ADDRESS_LABEL = "davit.address";
@@ -51,12 +51,22 @@ function joinedMain(input: Input, { labels }: ObservedContainer): Main | undefin
 export function lostNetworkReason(
   input: Input,
   task: TaskAssignment,
+  { mainStartedAtMs }: TaskRun,
   container: ObservedContainer,
 ): string | undefined {
   const address = container.labels[ADDRESS_LABEL] ?? task.address;
   if (address !== task.address) return `its address changed from ${address} to ${task.address}`;
-  if (task.mainService === undefined || joinedMain(input, container) !== undefined) return undefined;
+  if (task.mainService === undefined) return undefined;
+  const main = joinedMain(input, container)?.container;
+  if (main !== undefined && main.startedAtMs === (mainStartedAtMs ?? main.startedAtMs)) return undefined;
   return `the container of ${task.mainService}.${task.slot} has ended, and its network with it`;
+}
+
+/** Records which run of the main container a sidecar has joined, unless that is known. */
+export function withMainStart(input: Input, run: TaskRun, container: ObservedContainer): TaskRun {
+  if (run.mainStartedAtMs !== undefined || !(MAIN_CONTAINER_LABEL in container.labels)) return run;
+  const mainStartedAtMs = joinedMain(input, container)?.container.startedAtMs;
+  return mainStartedAtMs === undefined ? run : { ...run, mainStartedAtMs };
 }
 
 /**

@@ -6,6 +6,7 @@
 import type { TaskFailureCause } from "#contract/base/constants.ts";
 import { stateRank } from "#core/assignments/merge-status.ts";
 import type { TaskId } from "#core/base/ids.ts";
+import { wasRestartedAfterCleanExit } from "#core/facts/services/restarts.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { TaskState, TaskStatus, DataCheck } from "#core/model/records.ts";
 import { decideRetry, MAX_RETRY_TIMESTAMPS } from "./restart.ts";
@@ -45,8 +46,10 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
     ...(run.status.dataCheck && { dataCheck: run.status.dataCheck }),
     ...(run.status.listeningPorts && { listeningPorts: run.status.listeningPorts }),
     ...(run.status.interrupted === undefined ? {} : { interrupted: run.status.interrupted }),
+    ...(wasRestartedAfterCleanExit(run.status) && { hasExitedCleanly: true }),
   };
-  const retriedAtMs = run.quickExits === 0 ? run.retriedAtMs : [...run.retriedAtMs, nowMs].slice(-MAX_RETRY_TIMESTAMPS);
+  const counts = run.quickExits > 0 && run.failedStart !== "triesNewAtOnce";
+  const retriedAtMs = counts ? [...run.retriedAtMs, nowMs].slice(-MAX_RETRY_TIMESTAMPS) : run.retriedAtMs;
   return {
     status,
     bootId,
@@ -55,6 +58,10 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
     retriedAtMs,
     ...((run.hasPassedCheckBefore ?? run.hasPassedCheck) && { hasPassedCheckBefore: true }),
     ...(run.hasOpenedRequiredPorts && { hasOpenedRequiredPorts: true }),
+    ...(run.restarts && { restarts: run.restarts }),
+    ...(run.kept && { kept: run.kept }),
+    ...(run.hasWorked && { hasWorked: true }),
+    ...(run.endsQuickly && { endsQuickly: true }),
   };
 }
 
@@ -89,7 +96,7 @@ export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: Attemp
   const succeeded = end.state === "complete";
   const decision = decideRetry(run, {
     policy: assignment.restart,
-    isJob: assignment.isJob,
+    runsOnce: assignment.isJob || end.changes?.isDone === true,
     succeeded,
     interrupted: end.interrupted,
     nowMs,

@@ -4,7 +4,9 @@
 import type { TaskFailureCause } from "#contract/base/constants.ts";
 import type { TaskId } from "#core/base/ids.ts";
 import type { NodeAssignment, RouteRequest, TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
+import type { Endpoint } from "#core/model/network/routes.ts";
 import type { TaskStatus, DataCheck } from "#core/model/records.ts";
+import type { Mount } from "#core/model/services/mounts.ts";
 import type { HealthSpec, Hook, ResourceSpec } from "#core/model/services/service-spec.ts";
 import type {
   ContainerRequest,
@@ -71,6 +73,32 @@ export type TaskRun = {
   readonly monitoredUntilMs?: number;
   /** The task has listened on its `requiredPorts`. Later attempts need not. */
   readonly hasOpenedRequiredPorts?: true;
+  /** The attempts that use the container of an earlier one, oldest first. Read it with `currentRestart`. */
+  readonly restarts?: readonly Restart[];
+  /** Set if this attempt tries a new container: the old one's number, and its `limits`. */
+  readonly replaced?: { readonly container: number; readonly limits?: string };
+  /** The numbers of the replaced containers that stay, because their files may be needed. */
+  readonly kept?: readonly number[];
+  /** Set if the attempt has failed at its start. It says whether the next one tries a new container. */
+  readonly failedStart?: "keeps" | "triesNew" | "triesNewAtOnce";
+  /** An attempt has ended in another way than by failing at its start. */
+  readonly hasWorked?: true;
+  /** A new container has ended with exit code 0 soon after its start. */
+  readonly endsQuickly?: true;
+  /** A service of `depends_on` was not ready when this attempt started. */
+  readonly lackedDependency?: true;
+  /** For a sidecar: when the main container had started. If that starts again, it has another network. */
+  readonly mainStartedAtMs?: number;
+};
+
+/** An attempt that starts an existing container. A container's number is that of the attempt that created it. */
+export type Restart = {
+  readonly attempt: number;
+  readonly container: number;
+  /** The container's log belongs to this attempt from then on. */
+  readonly sinceMs: number;
+  /** The container's last start before this attempt. Absent once the agent has seen it run. */
+  readonly earlierStartMs?: number;
 };
 
 /** What a program whose check has not passed yet had done by `atMs`. The minutes are those in a row until then. */
@@ -103,7 +131,7 @@ export function isUp({ state }: ObservedContainer): boolean {
   return state === "running" || state === "paused" || state === "restarting";
 }
 
-/** Returns the container's attempt number, from its label. */
+/** Returns the number of the attempt that created the container, from its label. */
 export function attemptOf(container: ObservedContainer): number {
   return Number(container.labels["davit.attempt"] ?? 0);
 }
@@ -210,6 +238,8 @@ export type PlanInput = {
   /** The resource keys of the operations that are in progress. */
   readonly busyResourceKeys: ReadonlySet<string>;
   readonly describePortOwner: DescribePortOwner;
+  /** Returns the endpoints of the service with this full name, as the coordinator and the other nodes report them. */
+  readonly endpointsOf: (service: string) => readonly Endpoint[];
   readonly bootId: string;
   /** Returns why a task waits for the confirmation that its data is current, or undefined if it does not. */
   readonly dataWaitReason: (task: TaskAssignment) => string | undefined;
@@ -258,6 +288,8 @@ export type Operation = { readonly resourceKey: string; readonly taskId?: TaskId
       readonly containerId: string;
       /** True if an earlier start request had an unknown result. */
       readonly isRetry: boolean;
+      /** Set if the container has run before: when it last started, and its mounts, whose files are checked again. */
+      readonly again?: { readonly earlierStartMs: number; readonly mounts: readonly Mount[] };
     }
   | {
       readonly kind: "postStart";
@@ -291,7 +323,14 @@ export type Operation = { readonly resourceKey: string; readonly taskId?: TaskId
       /** If set, only the connections of this process's network that are in use count. */
       readonly usedInPid?: number;
     }
-  | { readonly kind: "readExitInfo"; readonly pool: "inspect"; readonly taskId: TaskId; readonly containerId: string }
+  | {
+      readonly kind: "readExitInfo";
+      readonly pool: "inspect";
+      readonly taskId: TaskId;
+      readonly containerId: string;
+      /** The output from before this time is that of earlier attempts. */
+      readonly sinceMs?: number;
+    }
   | {
       readonly kind: "stop";
       readonly pool: "stop";
@@ -315,7 +354,7 @@ export type Outcome =
       readonly volume?: VolumeInspection;
       readonly bridge?: BridgeInspection;
     }
-  | { readonly ok: false; readonly errorKind: string; readonly reason: string };
+  | { readonly ok: false; readonly errorKind: string; readonly reason: string; readonly isFromEngine?: true };
 
 /** A container whose TCP ports the agent watches, in the network namespace of `pid`. */
 export type PortTarget = {

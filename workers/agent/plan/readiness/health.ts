@@ -174,6 +174,11 @@ function healthFromUptime(
   return hasEnded ? { kind: "pending" } : { kind: "healthy" };
 }
 
+/** Whether a health check decides if the container is ready: davit's or the image's. */
+export function hasCheck(assignment: TaskAssignment, { engineHealth }: ObservedContainer): boolean {
+  return isProbedByAgent(assignment) || engineHealth !== undefined;
+}
+
 /**
  * Returns whether the agent runs the health check itself. Docker runs the image's own check. A check whose kind is too
  * new for this agent does not run at all.
