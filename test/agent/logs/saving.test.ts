@@ -9,7 +9,8 @@ async function startWith(save: LogStore["save"]): Promise<AgentWorld> {
   const world = new AgentWorld();
   world.logStore = { configure: () => undefined, save };
   await world.start();
-  await world.assign(taskAssignmentOf(1));
+  // Each attempt of a job has its own container.
+  await world.assign(taskAssignmentOf(1, { isJob: true }));
   return world;
 }
 

@@ -27,8 +27,8 @@ describe("task exits and retries", () => {
       for (const container of world.engine.running) world.engine.exit(container.id, 1);
       await world.clock.advance(1_000);
     }
-    expect(world.createCalls).toBeGreaterThan(50);
-    expect(world.createCalls).toBeLessThan(75);
+    expect(world.startCalls).toBeGreaterThan(50);
+    expect(world.startCalls).toBeLessThan(75);
     expect(world.engine.containersById.size, "old containers are taken away").toBeLessThanOrEqual(3);
   });
 
@@ -55,7 +55,7 @@ describe("task exits and retries", () => {
     }
     expect(world.status(1)).toMatchObject({ state: "failed", attempt: 3, exhausted: true });
     expect(world.status(1)?.reason).toContain("no attempts left");
-    expect(world.createCalls).toBe(3);
+    expect(world.startCalls).toBe(3);
   });
 
   test("when a failed task is told to shut down, the agent stops retrying it and reports that no attempts are left", async () => {
@@ -134,8 +134,8 @@ describe("restarts of the agent, the engine and the host", () => {
     world.disk.durable.delete("attempts.json");
     await world.start();
     await world.clock.advance(2_000);
-    expect(world.createCalls).toBe(2);
-    expect(world.status(1)).toMatchObject({ state: "running", attempt: 2, containerId: "c2" });
+    expect(world.startCalls).toBe(2);
+    expect(world.status(1)).toMatchObject({ state: "running", containerId: "c1" });
   });
 
   test("after a host reboot all tasks restart immediately without a coordinator, and the reboot does not count as a failure", async () => {
@@ -228,16 +228,16 @@ describe("restarts of the agent, the engine and the host", () => {
     });
   });
 
-  test("the agent records a task's new attempt on disk before it creates the container", async () => {
+  test("the agent records a task's new attempt on disk before it starts the container again", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1));
     const release = world.disk.blockWrites();
     world.engine.exit("c1", 1);
     await world.clock.advance(30_000);
-    expect(world.createCalls, "the second attempt is not written down yet").toBe(1);
+    expect(world.startCalls, "the second attempt is not written down yet").toBe(1);
     release();
     await world.clock.advance(1_000);
-    expect(world.createCalls).toBe(2);
+    expect(world.startCalls).toBe(2);
     expect(JSON.parse(world.disk.durable.get("attempts.json") ?? "")).toMatchObject([{ status: { attempt: 2 } }]);
   });
 });
