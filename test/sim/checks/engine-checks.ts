@@ -21,6 +21,9 @@ export class EngineChecks extends BaseObserver {
   /** The time of each container's last exit and last start request. */
   readonly #endedMs = new Map<SimContainer, number>();
   readonly #askedMs = new Map<SimContainer, number>();
+  /** The attempt of each container's last start request, and the one for which it has last run. */
+  readonly #askedAttempts = new Map<SimContainer, number>();
+  readonly #startedAttempts = new Map<SimContainer, number>();
   /** Machines on which a volume was written, by the volume's name. */
   readonly #writtenOn = new Map<string, Set<Host>>();
   /** Machines that a user declared dead or removed. Containers that still run there are not counted. */
@@ -56,6 +59,7 @@ export class EngineChecks extends BaseObserver {
     if (what !== "start" || !isOurs) return;
     this.#askedMs.set(container, this.#simulation.nowMs);
     const work = host.core?.assignments.tasks.get(asId(container.labels["davit.task"] ?? ""));
+    this.#askedAttempts.set(container, (work && host.core?.runs.all.get(work.taskId)?.status.attempt) ?? 0);
     const isWanted = work?.desired === "running" && (work.onlyPrepare !== true || work.after !== undefined);
     this.#findings.check(
       "S6 only wanted tasks start",
@@ -77,11 +81,13 @@ export class EngineChecks extends BaseObserver {
     // A slow engine may run a start request from a crashed agent after the container has already run and exited.
     const isAskedAfterEnd =
       (this.#askedMs.get(container) ?? 0) >= (this.#endedMs.get(container) ?? Number.POSITIVE_INFINITY);
+    const attempt = this.#askedAttempts.get(container) ?? 0;
     this.#findings.check(
       "S6 ended attempt",
-      !isAskedAfterEnd,
-      () => `${container.name} on ${host.name} had ended and runs again`,
+      !isAskedAfterEnd || attempt > (this.#startedAttempts.get(container) ?? 0),
+      () => `${container.name} on ${host.name} had ended and runs again in attempt ${attempt}`,
     );
+    this.#startedAttempts.set(container, attempt);
     const work = container.request?.task;
     const isLateCall = this.#endedMs.has(container) && !isAskedAfterEnd;
     if (!this.#findings.exempts("S6 late call", isLateCall)) this.#checkNotFinished(host, container);
