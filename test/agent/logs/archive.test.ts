@@ -5,9 +5,11 @@ import { createHash } from "node:crypto";
 import { readdirSync, statSync, truncateSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import { logKey, type ReadLogsRequest } from "#core/protocol/log-calls.ts";
 import { until } from "#test/api/serving.ts";
 import { NodeLogs, type TimedText } from "#test/fakes/node-logs.ts";
+import { firstRun } from "#workers/agent/plan/base/transitions.ts";
 
 const DAY_MS = 86_400_000;
 const logOf = (service: string, attempt = 1) => ({
@@ -140,3 +142,27 @@ test("a log search with a pattern that takes too long is stopped, and does not b
   await until(() => (void node.clock.advance(5_000), texts !== undefined));
   expect(texts).toEqual([expect.stringMatching(/^the search was stopped: .* use a simpler one/)]);
 });
+
+test.each([30, 9_000])(
+  "each attempt in a container has its own part of %i lines, before and after the container's removal",
+  async (count) => {
+    const node = new NodeLogs();
+    const texts = noise(count).map(([, text]) => text);
+    const container = node.add(logOf("web"), noise(count));
+    // The third attempt wrote nothing.
+    const restarts = [10, count - 5, count - 5].map((line, index) => ({
+      attempt: index + 2,
+      container: 1,
+      sinceMs: 1_000 + line,
+    }));
+    node.runs.set("web", { ...firstRun(asId("web"), "boot", 0), restarts });
+    const expectParts = async (): Promise<void> => {
+      const parts = await Promise.all([1, 2, 3, 4].map((attempt) => search(node, { keys: [`web.${attempt}`] })));
+      expect(parts).toEqual([texts.slice(0, 10), texts.slice(10, -5), [], texts.slice(-5)]);
+      expect(await search(node, { tail: 7 })).toEqual(texts.slice(-7));
+    };
+    await expectParts();
+    await node.remove(container);
+    await expectParts();
+  },
+);

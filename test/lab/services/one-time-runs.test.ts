@@ -104,6 +104,6 @@ test("it does not run again after a reboot, a drain or the removal of its node, 
 
 test("restart: always makes it run again and again", async () => {
   writeFile({ environment: { EDITION: "2" }, restart: "always" });
-  await shop.must("davit deploy --detach");
+  expect(await shop.must("davit deploy --detach")).toContain("restart policy");
   await waitUntil("it has run twice more", WAIT_MS, async () => (await rows()) >= 6);
 });

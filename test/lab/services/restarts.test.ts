@@ -19,7 +19,7 @@ const script = (text: string) => ({ command: ["sh", "-c", text.replaceAll("$", "
 const SERVE = "exec busybox httpd -f -p 80 -h /";
 
 function services(): Readonly<Record<string, object>> {
-  const base = { image: image("redis"), deploy: on("n1") };
+  const base = { image: image("base"), deploy: on("n1") };
   const withPidFile = (code: number): string =>
     `if [ -e /app.pid ]; then echo already running; exit ${code}; fi; echo $$ >/app.pid; ${SERVE}`;
   return {
@@ -33,7 +33,7 @@ function services(): Readonly<Record<string, object>> {
       configs: ["settings"],
       post_start: [{ command: "sh -c 'echo >>/hooks'" }],
     },
-    proxy: { image: image("redis"), ...script("echo >>/starts; exec sleep 9999"), network_mode: "service:cache" },
+    proxy: { image: image("base"), ...script("echo >>/starts; exec sleep 9999"), network_mode: "service:cache" },
     bank: { ...base, ...script(SERVE), volumes: ["ledger:/ledger"], "x-davit": { on_lease_lost: "stop" } },
     db: {
       image: image("postgres"),

@@ -320,21 +320,19 @@ function planAttempt(
       return { run, operations: [], isConverged: false };
     case "exited":
     case "dead":
-      if (container.exitInfo === undefined)
-        return { run, operations: [readExitInfoOperation(run, container)], isConverged: false };
-      return {
-        run: endAttemptOnExit(
-          input,
-          assignment,
-          withDataCheck(run, container.exitInfo.dataCheck),
-          container,
-          container.exitInfo.lastOutput,
-        ),
-        operations: [],
-        isConverged: false,
-        wakeAtMs: input.nowMs,
-      };
+      return planExit(input, assignment, run, container);
   }
+}
+
+function planExit(input: PlanInput, assignment: TaskAssignment, run: TaskRun, container: ObservedContainer): TaskPlan {
+  const { exitInfo } = container;
+  if (exitInfo === undefined) return { run, operations: [readExitInfoOperation(run, container)], isConverged: false };
+  return {
+    run: endAttemptOnExit(input, assignment, withDataCheck(run, exitInfo.dataCheck), container, exitInfo.lastOutput),
+    operations: [],
+    isConverged: false,
+    wakeAtMs: input.nowMs,
+  };
 }
 
 /**
