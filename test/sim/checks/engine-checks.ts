@@ -82,11 +82,13 @@ export class EngineChecks extends BaseObserver {
     const isAskedAfterEnd =
       (this.#askedMs.get(container) ?? 0) >= (this.#endedMs.get(container) ?? Number.POSITIVE_INFINITY);
     const attempt = this.#askedAttempts.get(container) ?? 0;
-    this.#findings.check(
-      "S6 ended attempt",
-      !isAskedAfterEnd || attempt > (this.#startedAttempts.get(container) ?? 0),
-      () => `${container.name} on ${host.name} had ended and runs again in attempt ${attempt}`,
-    );
+    // An agent without its files may use a number again.
+    if (!this.#findings.exempts("S6 files lost", host.hasLostFiles))
+      this.#findings.check(
+        "S6 ended attempt",
+        !isAskedAfterEnd || attempt > (this.#startedAttempts.get(container) ?? 0),
+        () => `${container.name} on ${host.name} had ended and runs again in attempt ${attempt}`,
+      );
     this.#startedAttempts.set(container, attempt);
     const work = container.request?.task;
     const isLateCall = this.#endedMs.has(container) && !isAskedAfterEnd;
