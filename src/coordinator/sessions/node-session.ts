@@ -3,6 +3,7 @@
 // tasks). It also sends the node its assignments (tasks to run) and routes (network configuration). The agent's reports
 // are passed to the `SessionEvents` callbacks.
 
+import { hasLostAttempt } from "#core/assignments/merge-status.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId, TaskId } from "#core/base/ids.ts";
 import { jsonBytes } from "#core/base/sizes.ts";
@@ -201,6 +202,8 @@ export class NodeSession {
     const { epochHistory, clock, log, assignmentsOf, statusOf, routes, routesUpdateCache, onReadyForRoutes, events } =
       this.#context;
     const epoch = epochHistory.at(-1)?.epoch ?? 0;
+    // Only whole assignments bring the stored statuses, from which the agent learns the numbers that it has used.
+    const hasLostAttempts = welcome.tasks.some((status) => hasLostAttempt(statusOf(status.id), status));
     this.#assignments = new AssignmentSender(
       {
         epoch,
@@ -210,7 +213,7 @@ export class NodeSession {
         isStreamFull: () => this.#stream.hasPendingLargeFrame === true,
         send: (frame) => this.#sendUpdate(frame),
       },
-      welcome,
+      hasLostAttempts ? { assignmentHashes: {} } : welcome,
     );
     this.#routes = new RoutesSender(
       {

@@ -31,6 +31,18 @@ export function mergeStatus(stored: TaskStatus | undefined, reported: TaskStatus
   return hasSameDetails(stored, reported) ? undefined : reported;
 }
 
+/**
+ * Whether the agent is behind what it has reported before, so that its next reports would be ignored. That happens if it
+ * could not save an attempt, and has then restarted.
+ */
+export function hasLostAttempt(stored: TaskStatus | undefined, reported: TaskStatus): boolean {
+  if (stored === undefined || willNotRunAgain(stored)) return false;
+  const hasEnded = ({ state }: TaskStatus): boolean => stateRank(state) > stateRank("running");
+  return reported.attempt === stored.attempt
+    ? hasEnded(stored) && !hasEnded(reported)
+    : reported.attempt < stored.attempt;
+}
+
 /** True if the task will not run again. `exhausted` means that its restart policy allows no further attempt. */
 function willNotRunAgain({ state, exhausted }: TaskStatus): boolean {
   return state === "shutdown" || exhausted;

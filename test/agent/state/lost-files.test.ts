@@ -91,3 +91,32 @@ test("a task status that the agent received from the coordinator is kept if the 
   await world.clock.advance(5_000);
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 3 });
 });
+
+test.each([
+  ["known as running", { state: "running", startedAtMs: 5 }, 4],
+  ["known as ended", { state: "failed", startedAtMs: 2 }, 5],
+] as const)(
+  "an agent that lost its state files keeps a container that has started again (%s)",
+  async (_, status, attempt) => {
+    const labels = { "davit.cluster": CLUSTER_ID, "davit.task": taskId(1), "davit.attempt": "1" };
+    const container = { id: "old", name: "web.1", labels, imageId: "", state: "running", startedAtMs: 5 } as const;
+    const known = statusOf({ ...status, containerId: "old" });
+    const { world } = await startWithLostFiles(known, (engine) => engine.addContainer(container));
+    expect(world.status(1)).toMatchObject({ state: "running", attempt, containerId: "old" });
+    expect([world.createCalls, world.startCalls]).toEqual([0, 0]);
+  },
+);
+
+test("a running attempt gets a new number if the coordinator knows its number as that of one that has ended", async () => {
+  const world = await agentWith(keys).start();
+  await world.assign(taskAssignmentOf(1));
+  const side = new CoordinatorSide(keys, CHAIN, world.clock);
+  const known = statusOf({ state: "rejected", attempt: 1, reason: "the node's disk is full" });
+  side.known.set(known.id, known);
+  const session = await side.connect(world).opening;
+  side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
+  session.sendAssignments();
+  await world.clock.advance(5_000);
+  expect(world.status(1)).toMatchObject({ state: "running", attempt: 2, containerId: "c1" });
+  expect(world.startCalls).toBe(1);
+});

@@ -2,6 +2,7 @@
 // start: a new one is then tried, because a leftover file may be the cause. If the new one fails too, the files were
 // not the cause, and the task returns to the old one. Has no side effects.
 
+import { hasLostAttempt } from "#core/assignments/merge-status.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
@@ -12,10 +13,10 @@ import { nextAttempt } from "./base/transitions.ts";
 import { attemptOf, isUp, type ObservedContainer, type PlanInput, type TaskRun } from "./base/types.ts";
 
 /** Only logs need the older entries. Lines from before them count for the attempt that created the container. */
-export const MAX_LISTED_RESTARTS = 50;
+const MAX_LISTED_RESTARTS = 50;
 
 /** Each attempt of a job starts afresh. The containers of programs and functions have no files of their own. */
-export function keepsItsContainer({ isJob, container }: TaskAssignment): boolean {
+function keepsItsContainer({ isJob, container }: TaskAssignment): boolean {
   return !isJob && !isProgram(container) && !isServerlessFunction(container);
 }
 
@@ -35,6 +36,8 @@ export function beginNextAttempt(
   if (replaced !== undefined && (last === undefined || ended.failedStart !== undefined))
     return withRestart({ ...next, ...optionalField("limits", ended.replaced?.limits) }, replaced, nowMs);
   if (last === undefined) return next;
+  // Only a new container gets the limits that Docker has refused for this one.
+  if (ended.refusedLimits !== undefined) return withKept(next, last);
   if (ended.failedStart !== "triesNew" && ended.failedStart !== "triesNewAtOnce")
     // A user may have started it already.
     return withRestart(
@@ -46,6 +49,20 @@ export function beginNextAttempt(
     ...withKept(next, last),
     replaced: { container: attemptOf(last), ...optionalField("limits", ended.limits) },
   };
+}
+
+/**
+ * Renumbers a running attempt whose reports the coordinator would ignore. An agent with a full disk reports attempts
+ * that it cannot save, and uses their numbers again after its own restart.
+ */
+export function withUnusedAttemptNumber(
+  { knownStatusOf, nowMs }: PlanInput,
+  run: TaskRun,
+  container: ObservedContainer,
+): TaskRun {
+  const known = knownStatusOf(run.status.id);
+  if (run.status.state !== "running" || known === undefined || !hasLostAttempt(known, run.status)) return run;
+  return withRestart({ ...run, status: { ...run.status, attempt: known.attempt + 1 } }, container, nowMs);
 }
 
 /** `sinceMs` lies between the container's last exit and its next start. */

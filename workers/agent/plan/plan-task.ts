@@ -34,7 +34,13 @@ import { lacksDependency } from "./failed-start.ts";
 import { planIgnoredSignal } from "./ignored-signal.ts";
 import { otherWriterReason, withImageVolumes } from "./image-volumes.ts";
 import { initialRun } from "./initial-run.ts";
-import { beginNextAttempt, containerToRemove, earlierContainers, withUsableContainer } from "./next-container.ts";
+import {
+  beginNextAttempt,
+  containerToRemove,
+  earlierContainers,
+  withUnusedAttemptNumber,
+  withUsableContainer,
+} from "./next-container.ts";
 import { planDrain } from "./plan-drain.ts";
 import { holdWaitReason } from "./plan-hold.ts";
 import { leaseWaitReason, clearLeaseExpiryIfRenewed, leaseExpiresAtMs, planLeaseExpiryStops } from "./plan-lease.ts";
@@ -313,7 +319,7 @@ function planAttempt(
       return planRunningContainer(
         input,
         assignment,
-        withMainStart(input, withRestartDone(withoutOutage(run)), container),
+        withMainStart(input, withUnusedAttemptNumber(input, withRestartDone(withoutOutage(run)), container), container),
         container,
       );
     case "removing":
