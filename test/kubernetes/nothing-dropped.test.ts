@@ -18,8 +18,12 @@ const REPEATED: ReadonlySet<string> = new Set([
   "services.template.container.mounts.perReplica",
 ]);
 
-/** Fields that ask nothing of Kubernetes: it never moves a pod to rebalance nodes, and `automatic` lists absent keys. */
-const KUBERNETES_DEFAULTS: ReadonlySet<string> = new Set(["services.rebalance", "services.automatic"]);
+/** Fields that ask nothing of Kubernetes: it never moves a pod to rebalance nodes, and the others are about absent keys. */
+const KUBERNETES_DEFAULTS: ReadonlySet<string> = new Set([
+  "services.rebalance",
+  "services.automatic",
+  "services.hasDefaultRestart",
+]);
 
 /** These refer to secret values and edits of files, and are meaningful only in the davit cluster that stores those. */
 const CLUSTER_REFERENCES: ReadonlySet<string> = new Set([

@@ -188,6 +188,19 @@ describe("a new container", () => {
     for (let count = 0; count < 4; count++) expect(await nextContainer(world, 0)).toBe("c1");
   });
 
+  test("does not follow for a worker that is told to end soon after its restart", async () => {
+    const world = await startWith();
+    await nextContainer(world, 0);
+    await world.clock.advance(6_000);
+    expect(await nextContainer(world, 0)).toBe("c1");
+  });
+
+  test("does not hide from the coordinator that the program has ended with exit code 0", async () => {
+    const world = await startWith();
+    await nextContainer(world);
+    expect([await nextContainer(world, 0), world.status(1)?.hasExitedCleanly]).toEqual(["c2", true]);
+  });
+
   test("does not repeat a migration that has succeeded in its second attempt", async () => {
     const world = await startWith({ restart: { ...RESTART, condition: "on-failure" } });
     await nextContainer(world);

@@ -27,10 +27,11 @@ function writeFile(seedChanges: object = {}): string {
       command: `psql -h db -U app -c "create table if not exists t (v int); insert into t values (1)"`,
       deploy: { placement: { constraints: ["node.labels.seeds == yes"] } },
       depends_on: ["db"],
+      "x-davit": { unpinned: ["/var/lib/postgresql/data"] },
       ...seedChanges,
     },
     app: { ...sh("exec sleep 9999"), init: true, depends_on: ["seed"] },
-    stopped: sh(`trap 'exit 0' TERM; ${UNTIL_TOLD}`),
+    stopped: sh(`trap 'exit 0' INT; ${UNTIL_TOLD}`),
     server: { ...sh(`busybox httpd -p 80; ${UNTIL_TOLD}`), expose: [80] },
     always: { ...sh(UNTIL_TOLD), restart: "always" },
   };
@@ -66,7 +67,7 @@ afterAll(() => cluster.down());
 
 test("a script fills its table once, and the deployment, ps and status say that all is well", async () => {
   await waitUntil("it is done", WAIT_MS, async () => (await taskOf("seed")).state === "complete");
-  expect(firstOutput).toMatch(/shop_seed.*completed; davit start shop_seed runs it again/);
+  expect(firstOutput).toMatch(/✓ shop_seed +completed/);
   expect(await shop.must("davit ps")).toMatch(/seed.*complete.*done: it ended with exit code 0/);
   await shop.must("davit status && davit deploy");
   expect(await rows()).toBe(1);

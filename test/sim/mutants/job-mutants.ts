@@ -104,7 +104,7 @@ export const JOB_MUTANTS: readonly Mutant[] = [
     name: "a job's succeeded task is restarted",
     invariant: "S6",
     in: "decideRetry",
-    find: "if (attempt.succeeded && (attempt.isJob || ",
+    find: "if (attempt.succeeded && (attempt.runsOnce || ",
     replace: "if (attempt.succeeded && (",
     jobs: JOBS,
   },

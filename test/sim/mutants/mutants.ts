@@ -369,7 +369,7 @@ const AGENTS: readonly Mutant[] = [
   {
     name: "an agent starts a task that it should only prepare",
     invariant: "S6",
-    in: "planCreatedContainer",
+    in: "planStart",
     find: "if (!mayStartNow(input, assignment)) {",
     replace: "if (!mayStartNow(input, assignment) && run.status.attempt > 99) {",
   },
@@ -381,12 +381,12 @@ const AGENTS: readonly Mutant[] = [
     replace: 'state === "running" || state === "exited"',
   },
   {
-    name: "an exited container is started again",
+    name: "an exited container is started again in the same attempt",
     invariant: "S6",
-    in: "planAttempt",
-    find: "if (container.exitInfo === undefined) return { run, operations: [readExitInfoOperation(taskId, container)], isConverged: false }; return {",
+    in: "planExit",
+    find: "const { exitInfo } = container;",
     replace:
-      'if (container.exitInfo !== undefined) return { run, operations: [{ kind: "start", pool: "start", resourceKey: taskResourceKey(taskId), taskId, containerId: container.id, isRetry: false }], isConverged: false };\n      if (container.exitInfo === undefined) return { run, operations: [readExitInfoOperation(taskId, container)], isConverged: false };\n      return {',
+      "const { exitInfo } = container;\n  if (exitInfo !== undefined) return { run, operations: [startOperation(assignment, container, false)], isConverged: false };",
   },
   {
     name: "containers without an assignment are not removed",
@@ -422,7 +422,7 @@ const AGENTS: readonly Mutant[] = [
   },
   {
     name: "a volume is inspected endlessly after the clock was set back",
-    in: "planCreate",
+    in: "planPrepared",
     find: "run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;",
     replace: "run;",
     test: { file: "test/agent/tasks/attempts.test.ts", title: "counts as begun now" },

@@ -2,10 +2,14 @@
 // so each attempt has the lines from its own start until the next. Has no side effects.
 
 import { toLogTime } from "#core/logs/line-filter.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { AttemptLog } from "#core/protocol/log-calls.ts";
 import { awaitsRestart } from "../plan/base/restarted-container.ts";
 import { attemptOf, type ObservedContainer, type TaskRun } from "../plan/base/types.ts";
 import { logMetadataOf } from "./archive-files.ts";
+
+/** What the agent still knows about a container's task. */
+export type LoggedTask = { readonly assignment?: TaskAssignment | undefined; readonly run?: TaskRun | undefined };
 
 /** From `sinceMs` up to, but without, `untilMs`. Both are absent for a container that has started once. */
 export type LogPeriod = { readonly sinceMs?: number; readonly untilMs?: number };

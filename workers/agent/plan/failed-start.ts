@@ -9,7 +9,9 @@ import { hasCheck } from "./readiness/health.ts";
 import { externalStopReason } from "./reasons.ts";
 
 /** A program without a port or a check is ready after a second, but may need this long to reach its PID file. */
-export const START_MS = 30_000;
+const START_MS = 30_000;
+/** Exit code 0 after more than this time is rather that of a worker which was told to restart. */
+const CLEAN_START_MS = 5_000;
 /** A server may listen before it finds its PID file. It has failed at its start if it keeps ending that soon. */
 const QUICK_EXITS_OF_A_SERVER = 3;
 const SIGKILL_EXIT_CODE = 137;
@@ -40,7 +42,9 @@ export function endFailedStart(run: TaskRun, assignment: TaskAssignment, end: At
   if (currentRestart(run) === undefined || run.lackedDependency === true)
     return { ...endAttempt(run, assignment, end, nowMs), failedStart: "keeps" };
   if (run.hasWorked !== true) return { ...endAttempt(run, assignment, end, nowMs), failedStart: "triesNew" };
-  const failure = end.state === "complete" ? ({ state: "failed", reason: "exit code 0 at its start" } as const) : {};
+  const changes = { ...end.changes, hasExitedCleanly: true } as const;
+  const failure =
+    end.state === "complete" && ({ state: "failed", reason: "exit code 0 at its start", changes } as const);
   const ended = endAttempt(run, assignment, { ...end, ...failure, interrupted: true }, nowMs);
   return { ...ended, quickExits: run.quickExits, failedStart: "triesNewAtOnce" };
 }
@@ -67,7 +71,10 @@ function hasGotThroughStart(
   const isChecked = hasCheck(assignment, container);
   if (isChecked ? run.hasPassedCheck !== true : run.status.healthy === undefined) return false;
   const hasServed = isChecked || (assignment.awaits !== undefined && hasListened(run));
-  return ranMs >= START_MS || (hasServed && run.quickExits < QUICK_EXITS_OF_A_SERVER);
+  return (
+    ranMs >= (container.exitCode === 0 ? CLEAN_START_MS : START_MS) ||
+    (hasServed && run.quickExits < QUICK_EXITS_OF_A_SERVER)
+  );
 }
 
 export function hasListened({ status }: TaskRun): boolean {

@@ -2,20 +2,18 @@
 // operation of the task. If saving fails or takes too long, the container is removed anyway.
 
 import { reasonOf } from "#core/base/errors.ts";
-import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
+import type { NodeAssignment } from "#core/model/assignments.ts";
 import type { Clock } from "#ports/clock.ts";
 import { EngineError } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
-import type { ObservedContainer, TaskRun } from "../plan/base/types.ts";
+import type { LoggedTask } from "../logs/attempt-logs.ts";
+import type { ObservedContainer } from "../plan/base/types.ts";
 
 /** The longest time that a removal waits. Saving a log of Docker's default maximum, 30 MB, takes a few seconds. */
 export const SAVE_TIMEOUT_MS = 15_000;
 /** Saving is retried if Docker does not respond. Otherwise the removal would delete the log once Docker is back. */
 const MAX_TRIES = 3;
 const RETRY_DELAY_MS = 2_000;
-
-/** What the agent still knows about a container's task. */
-export type LoggedTask = { readonly assignment?: TaskAssignment | undefined; readonly run?: TaskRun | undefined };
 
 /** The part of the log archive that the reconciler uses. */
 export interface LogStore {
