@@ -127,14 +127,13 @@ describe("task readiness without a coordinator", () => {
   beforeEach(() => cluster.coordinator.stop());
   afterEach(() => cluster.coordinator.start());
 
-  test("without a coordinator, all nodes soon stop routing to a killed container, and route to its replacement once it is ready", async () => {
+  test("without a coordinator, all nodes soon stop routing to a killed container, and route to it again once it is ready", async () => {
     const victim = await hostNameOn("n2");
     const id = [...(await web.containers("web", ["n2"])).values()].flat()[0] ?? "";
     const clients = startClients([["n1"], ["n3"], ["n1", "n1"]]);
     await waitUntil("it answers all of them", 30_000, () =>
       clients.every(({ asked }) => asked.some(({ host }) => host === victim)),
     );
-    const known = new Set(await Promise.all(cluster.nodes.map(hostNameOn)));
     await lab.on("n2", `docker kill ${id}`);
     const killedMs = Date.now();
     await waitUntil("enough was asked after it", 60_000, () =>
@@ -144,8 +143,8 @@ describe("task readiness without a coordinator", () => {
       const late = client.since(killedMs + PROPAGATION_MS);
       expect(late.filter(({ host }) => host === undefined || host === victim)).toEqual([]);
     }
-    await waitUntil("n2's new container answers all of them", 60_000, () =>
-      clients.every((client) => client.since(killedMs).some(({ host }) => host !== undefined && !known.has(host))),
+    await waitUntil("n2's container answers all of them again", 60_000, () =>
+      clients.every((client) => client.since(killedMs + PROPAGATION_MS).some(({ host }) => host === victim)),
     );
     const worst = Math.max(0, (await lastFailureMs(clients)) - killedMs);
     process.stdout.write(`a killed container: connections failed for ${worst} ms after its end\n`);

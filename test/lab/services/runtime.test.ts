@@ -234,7 +234,7 @@ describe("configs and bind mounts", () => {
     const filter = "davit.service=keys_box";
     await waitUntil("it runs again", 60_000, async () => {
       const found = await lab.containers(node, filter).catch(() => []);
-      return found.length === 1 && found[0]?.Id !== containerId;
+      return found.length === 1 && found[0]?.Id === containerId;
     });
     const [container] = await lab.containers(node, filter);
     expect(await lab.on(node, `docker exec ${container?.Id} cat /site`)).toBe("listen 8080;");

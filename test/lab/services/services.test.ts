@@ -237,7 +237,9 @@ describe("service failures", () => {
 
   test("a deploy fails early with a hint to set restart: on-failure if a container repeatedly exits with code 0", async () => {
     const shop = stack("once");
-    const result = await shop.deploy({ setup: { image: shop.image("v1"), command: ["/bin/sh", "-c", "echo done"] } });
+    const result = await shop.deploy({
+      setup: { image: shop.image("v1"), command: ["/bin/sh", "-c", "echo done"], restart: "always" },
+    });
     expect(result.exitCode).not.toBe(0);
     expect(result.stderr).toContain("if it is to run once, write restart: on-failure");
     await shop.mustDeploy({
