@@ -245,7 +245,11 @@ describe("stacks", () => {
     const { mounts, ...container } = spec.template.container;
     const volumes = mounts.filter(({ kind }) => kind === "volume");
     const template = { ...spec.template, container: { ...container, mounts: volumes } };
-    expect({ ...spec, name: "shop_x", template }).toEqual({ ...expected, automatic: undefined });
+    expect({ ...spec, name: "shop_x", template }).toEqual({
+      ...expected,
+      automatic: undefined,
+      hasDefaultRestart: undefined,
+    });
     expect(mounts.map(({ target }) => target)).toEqual(["/data", "/run/secrets/key", "/site.conf"]);
     expect(await client("GET /v1/volumes")).toMatchObject([{ name: "shop_data", stack: "shop", external: false }]);
   });
