@@ -254,6 +254,14 @@ describe("a program that may finish", () => {
   test.each<[string, (world: AgentWorld) => Promise<unknown>]>([
     ["after more than five minutes", (world) => world.clock.advance(241_000).then(() => exit(world, 0))],
     ["after docker stop", async (world) => world.engine.stopOutside("c1", 15, 0)],
+    [
+      "a minute after a signal",
+      async (world) => {
+        world.engine.signalOutside("c1", 15);
+        await world.clock.advance(60_000);
+        await exit(world, 0);
+      },
+    ],
     ["at a reboot", (world) => world.reboot(0)],
     [
       "after a crash",

@@ -32,6 +32,11 @@ function writeFile(seedChanges: object = {}): string {
     },
     app: { ...sh("exec sleep 9999"), init: true, depends_on: ["seed"] },
     stopped: sh(`trap 'exit 0' INT; ${UNTIL_TOLD}`),
+    rebooted: {
+      ...sh(`trap 'exit 0' INT TERM; ${UNTIL_TOLD}`),
+      deploy: { placement: { constraints: ["node.labels.seeds == yes"] } },
+      "x-davit": { unpinned: ["/var/lib/postgresql/data"] },
+    },
     server: { ...sh(`busybox httpd -p 80; ${UNTIL_TOLD}`), expose: [80] },
     always: { ...sh(UNTIL_TOLD), restart: "always" },
   };
@@ -73,6 +78,11 @@ test("a script fills its table once, and the deployment, ps and status say that 
   expect(await rows()).toBe(1);
 });
 
+test("a worker that ends with exit code 0 at a reboot is restarted, and the script beside it is not", async () => {
+  await expectRestartAfter("rebooted", () => lab.reboot("n2").then(() => cluster.coordinator.untilConnected()));
+  expect(await rows()).toBe(1);
+}, 400_000);
+
 test("a server, and a worker with restart: always, are restarted after exit code 0", async () => {
   await expectRestartAfter("server", tellToEnd);
   await expectRestartAfter("always", tellToEnd);
@@ -93,10 +103,8 @@ test("the script runs again at davit start, and when it changes", async () => {
   expect(await rows()).toBe(3);
 });
 
-test("it does not run again after a reboot, a drain or the removal of its node, but at davit start", async () => {
+test("it does not run again after a drain or the removal of its node, but at davit start", async () => {
   await shop.must("davit node label n1 seeds=yes");
-  await lab.reboot("n2");
-  await cluster.coordinator.untilConnected();
   await shop.must("davit node drain n2 --yes && davit node rm n2 --yes && davit deploy && davit status");
   expect(await rows()).toBe(3);
   await shop.must("davit start seed");

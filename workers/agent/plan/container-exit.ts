@@ -37,7 +37,8 @@ export function endAttemptOnExit(
   const { startedAtMs = input.nowMs, finishedAtMs = input.nowMs } = container;
   const ranMs = finishedAtMs - startedAtMs;
   const end = classifyExit(input, assignment, run, container, lastOutput);
-  if (end.state !== "complete" || end.cause !== "exit" || !isDone(assignment, run, ranMs))
+  // A worker may need long to finish its job after a signal.
+  if (end.state !== "complete" || container.signal !== undefined || !isDone(assignment, run, ranMs))
     return endStartedAttempt(run, assignment, { container, ranMs }, end, input.nowMs);
   const done = { ...end, reason: DONE_MESSAGE, changes: { ...end.changes, isDone: true } } as const;
   return endAttempt(run, assignment, done, input.nowMs);
