@@ -62,7 +62,7 @@ export type EngineFaults = {
   readonly takenNames: number;
   /** How long the daemon holds back the start of a container with a lease. */
   readonly lateStartMs: number;
-  /** Whether a full disk prevents new containers. */
+  /** Whether a full disk prevents new containers, and restarts of old ones. */
   readonly isDiskFull: boolean;
 };
 
@@ -185,6 +185,8 @@ export class MachineEngine {
 
   start(container: SimContainer): void {
     if (container.state === "running") return;
+    if (this.trouble.isDiskFull && container.state === "exited")
+      throw new EngineError("failed", "start container: no space left on device");
     if (this.isFrozen(container)) throw new EngineError("failed", "unable to start container process");
     const taken = this.running.find((other) => sharePort(other, container));
     if (taken !== undefined)
