@@ -3,18 +3,22 @@
 
 import {
   accessSync,
+  closeSync,
   constants,
   lstatSync,
+  openSync,
   readdirSync,
   readFileSync,
   readlinkSync,
+  readSync,
   realpathSync,
   type Stats,
   statSync,
 } from "node:fs";
 import { join } from "node:path";
-import type { FolderContents } from "#compose/tree/disk.ts";
+import type { FolderContents, FolderPart } from "#compose/tree/disk.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import { databaseServerOf } from "#core/model/volumes/database-files.ts";
 import {
   FOLDER_ROOT,
   type FolderEntry,
@@ -28,6 +32,8 @@ import {
   MAX_MOUNTED_FOLDER_BYTES,
   MAX_STORED_FOLDER_ENTRIES,
 } from "#core/model/volumes/stored-folder.ts";
+import { sqliteField } from "#core/volumes/folder-changes.ts";
+import { SQLITE_SIDE_FILE } from "#core/volumes/merge-files.ts";
 
 const PERMISSION_BITS = 0o777;
 
@@ -48,13 +54,48 @@ export function readFolder(folder: string): FolderContents {
   const contents = scanFolder(folder, CONFIG_LIMITS, (entry) => toFolderEntry(folder, entry));
   const listLarge = (): FolderContents<LocalEntry> =>
     scanFolder(folder, STORED_LIMITS, (entry) => toLocalEntry(folder, entry));
-  return contents.kind === "tooLarge" ? { ...contents, listLarge } : contents;
+  if (contents.kind === "ok") return contents;
+  return { ...contents, ...(contents.kind === "tooLarge" && { listLarge }), listPart: () => listPart(folder) };
+}
+
+/** A developer's database often belongs to another user, or is large. It must not keep the code beside it from being sent. */
+function listPart(folder: string): FolderPart {
+  const unreadPaths: string[] = [];
+  const includes = ({ path, stats }: ScannedEntry): boolean => {
+    const location = join(folder, path);
+    try {
+      if (stats.isSymbolicLink()) return true;
+      if (!stats.isDirectory()) return !isSqliteFile(location) && !isSqliteFile(location.replace(SQLITE_SIDE_FILE, ""));
+      accessSync(location, constants.R_OK | constants.X_OK);
+      const server = databaseServerOf(listNames(location).filter((name) => !name.startsWith(".")));
+      return server === undefined || server === "Redis";
+    } catch {
+      unreadPaths.push(path === FOLDER_ROOT ? "" : path);
+      return false;
+    }
+  };
+  if (!includes({ path: FOLDER_ROOT, stats: statSync(folder) })) return { entries: [], unreadPaths };
+  const contents = scanFolder(folder, STORED_LIMITS, (entry) => toLocalEntry(folder, entry), includes);
+  return contents.kind === "ok" ? { entries: contents.entries, unreadPaths } : { entries: [], unreadPaths: [""] };
+}
+
+/** Throws if a file is there, but cannot be read. */
+function isSqliteFile(path: string): boolean {
+  if (lstatSync(path, { throwIfNoEntry: false })?.isFile() !== true) return false;
+  const [fd, start] = [openSync(path, constants.O_RDONLY), Buffer.alloc(100)];
+  try {
+    readSync(fd, start);
+    return sqliteField(start).isSqlite === true;
+  } finally {
+    closeSync(fd);
+  }
 }
 
 function scanFolder<Entry>(
   folder: string,
   limits: Limits,
   toEntry: (entry: ScannedEntry) => Entry,
+  includes: (entry: ScannedEntry) => boolean = () => true,
 ): FolderContents<Entry> {
   // The path that is being read, for the error result.
   let currentPath = "";
@@ -70,7 +111,7 @@ function scanFolder<Entry>(
         currentPath = directory === "" ? name : `${directory}/${name}`;
         const stats = lstatSync(join(folder, currentPath));
         const isIncluded = name !== ".git" && (stats.isFile() || stats.isDirectory() || stats.isSymbolicLink());
-        if (!isIncluded) {
+        if (!isIncluded || !includes({ path: currentPath, stats })) {
           skippedPaths.push(currentPath);
           continue;
         }

@@ -177,7 +177,7 @@ function volumeCalls(input: BackendInput) {
     backupProgress: (id) => input.backups.progressOf(id),
     volumeSnapshots: (volume, viaNode, options) => input.backups.listSnapshots(volume.id, viaNode, options),
     readSnapshotFiles: (volume, ...query) => input.backups.readFiles(volume.id, ...query),
-    listFiles: (id, volume) => input.volumes.listFiles(nodeOf(input, id), volume.name),
+    listFiles: (id, volume, paths) => input.volumes.listFiles(nodeOf(input, id), volume.name, paths),
     hasWrites: async (id, volume) => {
       const request = { volume: volume.name, known: knownFilesOf(input.queue.state, volume) };
       return (await input.volumeStore.checkFiles(nodeOf(input, id), request)).content === "written";

@@ -77,6 +77,13 @@ export const STACK_CASES = {
       `services: {db: {image: db, volumes: ['${volume}:/data']}}\nvolumes: {${volume}: {}}`;
     return deployed(fileOf("data"), fileOf("renamed"));
   },
+  edit_conflict: async () => {
+    const file = "web: {image: web, volumes: ['./app:/app']}";
+    const shop = await deployed(file, file, { "app/settings": "first" });
+    shop.backend.writtenFiles.set("shop_app", [{ path: "settings", content: "file of a task" }]);
+    shop.write("app/settings", "second");
+    return shop;
+  },
   name_leads_elsewhere: async () => {
     const file = `services: {db: {image: db, networks: [shared]}, app: {image: app, networks: [shared]}}\n${SHARED}`;
     const shop = await deployed(file);

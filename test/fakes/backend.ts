@@ -34,6 +34,7 @@ import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 import { applyChanges, type State, type World } from "#core/model/world.ts";
 import type { InspectImageResponse } from "#core/protocol/image-calls.ts";
 import type { TaskStreamRequest } from "#core/protocol/task-streams.ts";
+import type { ListedFile } from "#core/volumes/folder-changes.ts";
 import { BlobStore } from "#images/blob-store.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { ExecRequest } from "#ports/container-engine.ts";
@@ -105,6 +106,8 @@ class FakeCluster {
   readonly archives = new Map<string, Uint8Array>();
   /** Returns the size in bytes of a volume on a node. May throw. */
   sizeOf: (node: string, volume: string) => number = () => 4_096;
+  /** The files of the volumes that a task has written to, by the name of the volume. */
+  readonly writtenFiles = new Map<string, readonly ListedFile[]>();
   /** The volumes whose old copies somebody has written to. */
   changedOldCopies: readonly string[] = [];
   /** The nodes that the cleanup of staging volumes was asked to check again. */
@@ -329,7 +332,7 @@ class FakeCluster {
         measurePeer: async (_node, peer) => this.measureOf(peer),
       },
       volumeStore: {
-        checkFiles: async () => ({}),
+        checkFiles: async (_node, { volume }) => (this.writtenFiles.has(volume) ? { content: "written" } : {}),
         list: async (node) => {
           await this.beforeListing(node.name);
           const existing = [...this.model.state.volume.values()].filter(({ name }) => !this.goneVolumes.includes(name));
@@ -339,7 +342,7 @@ class FakeCluster {
       },
       volumes: {
         checkOldData: async (node) => this.refuseMove(node.name),
-        listFiles: async () => [],
+        listFiles: async (_node, volume) => this.writtenFiles.get(volume) ?? [],
         fingerprint: async () => "unchanged",
         findContinued: async (_oldNode, _currentNode, names) =>
           names.filter((name) => !this.changedOldCopies.includes(name)),

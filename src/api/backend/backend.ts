@@ -236,7 +236,8 @@ export interface Backend {
   missingVolumes(id: NodeId, names: readonly string[], also?: "or empty"): Promise<readonly string[]>;
   /** Reads the data of a volume on a node as a tar archive. Returns the reason if that may not show one moment. */
   readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, string | void>;
-  listFiles(id: NodeId, volume: Volume): Promise<readonly ListedFile[]>;
+  /** With `paths`, only these have a hash, and only their directories are listed. */
+  listFiles(id: NodeId, volume: Volume, paths?: readonly string[]): Promise<readonly ListedFile[]>;
   /** Asks a node whether a task has written to the files that were sent for a volume. */
   hasWrites(id: NodeId, volume: Volume): Promise<boolean>;
   /**

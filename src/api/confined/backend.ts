@@ -156,7 +156,7 @@ function confinedActions(backend: Backend, confinement: Confinement) {
     dryRun: (command) => backend.dryRun(authorized(command)),
     openExec: (id, options) => session(id, () => backend.openExec(id, options)),
     openTaskStream: (id, request) => session(id, () => backend.openTaskStream(id, request)),
-    listFiles: async (id, record) => await backend.listFiles(id, volume(record)),
+    listFiles: async (id, record, paths) => await backend.listFiles(id, volume(record), paths),
     hasWrites: async (id, record) => await backend.hasWrites(id, volume(record)),
     readVolume: (id, record) => backend.readVolume(id, volume(record)),
     receiveVolume: async (id, record, ...rest) => await backend.receiveVolume(id, volume(record), ...rest),

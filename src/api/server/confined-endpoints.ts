@@ -191,6 +191,8 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | Refusal>> = {
   "GET /v1/volumes/{ref}/data": ALLOWED,
   "PUT /v1/volumes/{ref}/data": ALLOWED,
   "GET /v1/volumes/{ref}/listing": ALLOWED,
+  "POST /v1/volumes/{ref}/listing": ALLOWED,
+  "GET /v1/volumes/{ref}/sent-files": ALLOWED,
   "GET /v1/stacks/{name}/local-paths": ALLOWED,
   "POST /v1/volumes/{ref}/forget": ALLOWED,
   "POST /v1/volumes/{ref}/move": ALLOWED,

@@ -15,6 +15,7 @@ import {
   type FolderEntry,
   MAX_FOLDER_BYTES,
   MAX_FOLDER_FILES,
+  trackingOf,
 } from "#core/model/volumes/folder-contents.ts";
 import {
   fileBytesOf,
@@ -125,10 +126,9 @@ export class Configs {
     name: string,
     entries: readonly FolderEntry[],
   ): readonly string[] | undefined {
-    const bytes = encodeFolder(entries);
     const parts: string[] = [];
-    for (let offset = 0; offset < bytes.length; offset += MAX_CONFIG_BYTES) {
-      const part = this.#store(at, path, name, bytes.subarray(offset, offset + MAX_CONFIG_BYTES));
+    for (const bytes of partsOfFolder(entries)) {
+      const part = this.#store(at, path, name, bytes);
       if (part === undefined) return undefined;
       parts.push(part);
     }
@@ -148,7 +148,7 @@ export class Configs {
   ): Pick<FolderMount, "parts" | "image"> | undefined {
     const { reader, hash } = this.#input;
     try {
-      if (entries.length <= MAX_FOLDER_FILES && fileBytesOf(entries) <= MAX_FOLDER_BYTES) {
+      if (isSmallFolder(entries)) {
         const parts = this.storeFolder(at, path, name, entries.map(withContents));
         return parts && { parts };
       }
@@ -243,13 +243,27 @@ export class Configs {
   }
 }
 
-function withContents({ source: _source, ...entry }: LocalEntry): FolderEntry {
+/** Whether the files go into configs, and not into an image. */
+export function isSmallFolder(entries: readonly LocalEntry[]): boolean {
+  return entries.length <= MAX_FOLDER_FILES && fileBytesOf(entries) <= MAX_FOLDER_BYTES;
+}
+
+/** Returns the contents of the configs that hold a small folder. */
+export function partsOfFolder(entries: readonly FolderEntry[]): readonly Uint8Array[] {
+  const bytes = encodeFolder(entries);
+  return Array.from({ length: Math.ceil(bytes.length / MAX_CONFIG_BYTES) }, (_, index) =>
+    bytes.subarray(index * MAX_CONFIG_BYTES, (index + 1) * MAX_CONFIG_BYTES),
+  );
+}
+
+export function withContents({ source: _source, ...entry }: LocalEntry): FolderEntry {
   if (entry.kind !== "file") return entry;
   return {
     kind: "file",
     path: entry.path,
     mode: entry.mode,
     ...ownerOf(entry),
+    ...trackingOf(entry),
     data: Buffer.from(entry.read()).toString("base64"),
   };
 }

@@ -69,7 +69,12 @@ type Files =
   | { readonly isLazy: true; readonly entries: readonly LocalEntry[] };
 
 /** The local files of a volume. The paths of `entries` start at the absolute path `directory`. */
-export type WritableFolder = Files & { readonly path: string; readonly directory: string };
+export type WritableFolder = Files & {
+  readonly path: string;
+  readonly directory: string;
+  /** Set if the folder is too large to send, or cannot be read. `entries` then lacks its databases and these paths. */
+  readonly unreadPaths?: readonly string[];
+};
 
 const NO_FILES: Files = { isLazy: false, entries: [] };
 
@@ -260,9 +265,15 @@ export class LocalMounts {
     const small: FolderContents = contents?.() ?? { kind: "ok", entries: [], skippedPaths: [] };
     const isOlderCluster = deployed !== undefined && deployed.paths === undefined;
     const large = small.kind === "tooLarge" && !isOlderCluster ? small.listLarge?.() : undefined;
-    if (hasVolume && (isOlderCluster || (large ?? small).kind !== "ok")) {
-      const reason = isOlderCluster ? "that needs davit upgrade" : "it is too large or cannot be read";
-      reader.reportWarning(at, keyPath, `changes of '${source}' do not reach its volume, because ${reason}`);
+    if (hasVolume && isOlderCluster) {
+      const warning = `changes of '${source}' do not reach its volume, because that needs davit upgrade`;
+      reader.reportWarning(at, keyPath, warning);
+      return this.#mountVolume(mount, NO_FILES);
+    }
+    if (hasVolume && small.kind !== "ok" && large?.kind !== "ok") {
+      const { entries = [], unreadPaths = [""] } = small.listPart?.() ?? {};
+      const directory = absolutePath(folder, this.#input.directory, this.#input.home);
+      this.writableFolders.push({ isLazy: true, entries, unreadPaths, path: folder, directory });
       return this.#mountVolume(mount, NO_FILES);
     }
     if (large !== undefined) {

@@ -42,9 +42,17 @@ export type FolderContents<Entry = FolderEntry> =
    * The folder is too large for configs. `reason` names the exceeded limit: "more than 200 files". `listLarge` tries
    * again with the higher limits of a folder that is uploaded as an image.
    */
-  | { readonly kind: "tooLarge"; readonly reason: string; readonly listLarge?: () => FolderContents<LocalEntry> }
+  | ({
+      readonly kind: "tooLarge";
+      readonly reason: string;
+      readonly listLarge?: () => FolderContents<LocalEntry>;
+    } & WithPart)
   /** `path` is the unreadable entry. It is empty if the folder itself is unreadable. */
-  | { readonly kind: "failed"; readonly path: string; readonly reason: string };
+  | ({ readonly kind: "failed"; readonly path: string; readonly reason: string } & WithPart);
+
+/** What can be sent of a folder: all but its databases and the `unreadPaths`. The empty path is the folder itself. */
+export type FolderPart = { readonly entries: readonly LocalEntry[]; readonly unreadPaths: readonly string[] };
+type WithPart = { readonly listPart?: () => FolderPart };
 
 /** Reads an absolute path, following links. Never throws. */
 export type ReadFile = (path: string) => FileContent;

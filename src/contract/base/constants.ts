@@ -224,6 +224,8 @@ export type DangerKind =
   | "backups_not_restored"
   /** A service would no longer find its data at the path that has it now. */
   | "data_left_behind"
+  /** Both the user and a task have changed a file of a local folder, so the edit would not arrive. */
+  | "edit_conflict"
   /** A short name on a shared network would lead to another stack. */
   | "name_leads_elsewhere"
   /** A deployment would remove a service that another one still calls. */

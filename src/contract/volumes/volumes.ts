@@ -371,11 +371,36 @@ export const listVolumeFiles = endpoint("GET /v1/volumes/{ref}/listing", {
     sentDigest: optional(text),
     /** Set if the volume's nodes are new enough for `folder.isEdit`. */
     takesEdits: optional(z.boolean()),
-    /** With that: whether a task has written to the volume. Without `node`, it is false if the last report said so. */
+    /** Set if the coordinator no longer has these files, as after its restore. */
+    isLost: optional(z.boolean()),
+    /** Set if the nodes can also merge an edit into a volume that tasks have written to. */
+    mergesEdits: optional(z.boolean()),
+    /** With `takesEdits`: whether a task has written to the volume. Without `node`, it is the last report, if there is one. */
     hasWrites: optional(z.boolean()),
     files: optional(listedFilesSchema),
     /** With `node`: the files that were last sent, unless the folder is large. */
     sentFiles: optional(listedFilesSchema),
+  }),
+});
+
+export const listVolumePaths = endpoint("POST /v1/volumes/{ref}/listing", {
+  summary:
+    "The hashes of chosen files of a volume, with the names of some other entries of their directories. Changes nothing",
+  access: "deploy",
+  query: nodeQuery,
+  body: z.strictObject({ paths: z.array(z.string().max(4_096)).max(100_000) }),
+  answer: z.object({ files: listedFilesSchema }),
+});
+
+const flag = optional(z.literal(true));
+
+export const listSentFiles = endpoint("GET /v1/volumes/{ref}/sent-files", {
+  summary: "The hashes of the local files that are deployed for a volume, and of their earlier versions",
+  access: "deploy",
+  answer: z.object({
+    /** `isTracked`: Git tracked the file. `isFound`: a node had it before it was deployed. */
+    files: z.array(z.object({ path: text, content: text, isSqlite: flag, isTracked: flag, isFound: flag })),
+    earlier: listedFilesSchema,
   }),
 });
 

@@ -5,6 +5,7 @@ import { withSetFields } from "../base/set-fields.ts";
 import { copyOn, createdNodesOf, pinOf } from "../facts/volumes/copies.ts";
 import { areStored, filesForTask, knownFilesOf } from "../facts/volumes/sent-files.ts";
 import type { VolumeAssignment } from "../model/assignments.ts";
+import { nodeSupports } from "../model/features.ts";
 import type { Task, Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
@@ -14,11 +15,12 @@ export function sentFileFields(state: State, volume: Volume, task: Task): Fields
   const files = filesForTask(state, volume, task);
   if (files === undefined) return {};
   const { parts, image, digest } = files;
+  const { nodeId } = task;
   const pin = pinOf(state, volume.id);
-  const { content } = copyOn(pin, task.nodeId, "current") ?? {};
-  const mayDiffer =
-    volume.edits !== undefined && digest !== undefined && content !== "written" && areStored(state, files);
-  const needsFiles = mayDiffer || !(volume.external || createdNodesOf(pin).some((id) => id === task.nodeId));
+  const { content } = copyOn(pin, nodeId, "current") ?? {};
+  const takesFiles = content !== "written" || (nodeId !== undefined && nodeSupports(state, nodeId, "mergedEdits"));
+  const mayDiffer = volume.edits !== undefined && digest !== undefined && takesFiles && areStored(state, files);
+  const needsFiles = mayDiffer || !(volume.external || createdNodesOf(pin).some((id) => id === nodeId));
   return withSetFields<Fields>({
     parts: needsFiles && parts,
     image: needsFiles && image,

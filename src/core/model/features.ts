@@ -71,6 +71,8 @@ export const FIRST_PROTOCOL = {
   frontQuestions: 12,
   /** The coordinator finds dangers, records the branch of a deployment, and can keep services that a file lacks. */
   dangers: 12,
+  /** Agents merge edited files into a volume that tasks have written to, and list chosen paths of a volume. */
+  mergedEdits: 12,
 } as const;
 
 export type Feature = keyof typeof FIRST_PROTOCOL;

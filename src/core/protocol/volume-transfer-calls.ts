@@ -103,6 +103,8 @@ export type TransferOperations = {
   fingerprintData: { request: { readonly volume: string }; result: string };
   /** Outputs one `ListedFile` in each line, as JSON. */
   listFiles: { request: { readonly volume: string }; result: null };
+  /** The same for the paths in the input, which is a JSON array, and for their directories. */
+  listPaths: { request: { readonly volume: string }; result: null };
   /** Rejects with `conflict` if a full disk or a container keeps the node from using its old copy or `replaced` data. */
   checkOldData: { request: { readonly volume: string; readonly replaced?: string | undefined }; result: null };
   pauseUsers: { request: { readonly volumes: readonly string[]; readonly limitMs: number }; result: PausedContainers };

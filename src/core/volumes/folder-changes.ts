@@ -1,16 +1,22 @@
-// Compares a local folder with the volume that takes its place. A deployment may replace the volume's files only if
-// they are still those that an earlier deployment has sent. Pure.
+// Lists files by their contents, so that a local folder, a deployment and a volume can be compared. Pure.
 
 import { canonicalJson } from "../base/canonical.ts";
-import { FOLDER_ROOT, type FolderEntry, PLACEHOLDERS } from "../model/volumes/folder-contents.ts";
+import {
+  FOLDER_ROOT,
+  type FolderEntry,
+  PLACEHOLDERS,
+  type Tracking,
+  trackingOf,
+} from "../model/volumes/folder-contents.ts";
 import type { KnownFiles } from "../model/volumes/sent-files.ts";
 import type { LocalEntry } from "../model/volumes/stored-folder.ts";
 
 /** `content` identifies the entry's kind and content. Owners and times do not count: they differ between checkouts. */
-export type ListedFile = { readonly path: string; readonly content: string };
+export type ListedFile = { readonly path: string; readonly content: string; readonly isSqlite?: true };
 export type Hash = (bytes: Uint8Array) => string;
 
 export const DIRECTORY = "directory";
+const SQLITE_HEADER = "SQLite format 3\0";
 /** A listing ends after this size, which allows 400 bytes for each entry of the largest folder. */
 export const MAX_LISTING_BYTES = 8_000_000;
 
@@ -23,16 +29,25 @@ export function fileContent(mode: number, sha256: string): string {
   return `${(mode & 0o100) === 0 ? "file" : "program"} ${sha256}`;
 }
 
+/** `start` is the beginning of a file. */
+export function sqliteField(start: Uint8Array): Pick<ListedFile, "isSqlite"> {
+  return Buffer.from(start.subarray(0, SQLITE_HEADER.length)).toString() === SQLITE_HEADER ? { isSqlite: true } : {};
+}
+
 export function bytesOf(file: Extract<FolderEntry | LocalEntry, { readonly kind: "file" }>): Uint8Array {
   return "data" in file ? Buffer.from(file.data, "base64") : file.read();
 }
 
-export function listEntries(entries: readonly (FolderEntry | LocalEntry)[], hash: Hash): readonly ListedFile[] {
+export function listEntries(
+  entries: readonly (FolderEntry | LocalEntry)[],
+  hash: Hash,
+): readonly (ListedFile & Tracking)[] {
   return entries.flatMap((entry) => {
     const { path } = entry;
     if (entry.kind === "directory") return path === FOLDER_ROOT ? [] : { path, content: DIRECTORY };
-    if (entry.kind === "link") return { path, content: linkContent(entry.to, hash) };
-    return { path, content: fileContent(entry.mode, hash(bytesOf(entry))) };
+    if (entry.kind === "link") return { path, content: linkContent(entry.to, hash), ...trackingOf(entry) };
+    const bytes = bytesOf(entry);
+    return { path, content: fileContent(entry.mode, hash(bytes)), ...sqliteField(bytes), ...trackingOf(entry) };
   });
 }
 
@@ -54,56 +69,4 @@ export function findSentDigest(stored: readonly ListedFile[], known: KnownFiles,
 
 export function hasOnlyPlaceholders(files: readonly ListedFile[]): boolean {
   return files.every(({ path, content }) => content === DIRECTORY || PLACEHOLDERS.has(path.split("/").at(-1) ?? ""));
-}
-
-export type FolderComparison = {
-  readonly local: readonly ListedFile[];
-  readonly stored: readonly ListedFile[];
-  readonly sentDigest: string | undefined;
-  /** The files that were last sent, if they are known. */
-  readonly sent?: readonly ListedFile[] | undefined;
-  /** The paths in the volume at which an empty file or directory is created for another mount. */
-  readonly mountPoints: readonly string[];
-};
-
-export type FolderVerdict =
-  | { readonly kind: "same" | "replace" }
-  /**
-   * `paths` are the user's changed files that the volume lacks, or has with another content. At the `riskyPaths` among
-   * them, the volume may have a task's writes.
-   */
-  | { readonly kind: "written"; readonly paths: readonly string[]; readonly riskyPaths: readonly string[] };
-
-export function compareFolder(
-  { local, stored, sentDigest, sent = [], mountPoints }: FolderComparison,
-  hash: Hash,
-): FolderVerdict {
-  const localPaths = new Set(local.map(({ path }) => path));
-  const emptyHash = hash(new Uint8Array());
-  const added = stored.filter(({ path }) => !localPaths.has(path));
-  const stubs = added.filter(({ path, content }) => mountPoints.includes(path) && content.endsWith(emptyHash));
-  const digest = digestOfFiles(
-    stored.filter((file) => !stubs.includes(file)),
-    hash,
-  );
-  if (digest === digestOfFiles(local, hash)) return { kind: "same" };
-  const parents = new Set(stored.map(({ path }) => path.slice(0, path.lastIndexOf("/") + 1)));
-  const hasNewDirectory = added.some(
-    ({ path, content }) => content === DIRECTORY && !parents.has(`${path}/`) && !mountPoints.includes(path),
-  );
-  if (digest === sentDigest && !hasNewDirectory) return { kind: "replace" };
-  const [now, before] = [contentsByPath(stored), contentsByPath(sent)];
-  const paths = local
-    .filter(({ path, content }) => ![DIRECTORY, now.get(path), before.get(path)].includes(content))
-    .map(({ path }) => path)
-    .sort();
-  return {
-    kind: "written",
-    paths,
-    riskyPaths: paths.filter((path) => now.has(path) && now.get(path) !== before.get(path)),
-  };
-}
-
-function contentsByPath(files: readonly ListedFile[]): ReadonlyMap<string, string> {
-  return new Map(files.map(({ path, content }) => [path, content]));
 }

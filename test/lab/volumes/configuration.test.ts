@@ -96,12 +96,12 @@ test("a deployment with a new constraint waits until the configuration has follo
   await site.remove();
 });
 
-test("what a task writes as it stops is kept, and the deployment says that the edit is not in use", async () => {
+test("what a task writes as it stops is kept, and the edit arrives beside it", async () => {
   const command = ["sh", "-c", "trap 'echo saved > /html/dump; exit' TERM; serve & wait"];
   const { site, edit, read } = await deploySite("dump", { command });
   edit("good 2");
-  expect(await site.must("davit deploy")).toContain("your changes of './html' may not be in use");
-  expect(await read()).toBe("good 2;good 1;");
+  expect(await site.must("davit deploy")).not.toContain("your changes");
+  expect(await read()).toBe("good 2;good 2;");
   expect(await site.must("davit exec web cat /html/dump")).toBe("saved");
   await site.remove();
 });

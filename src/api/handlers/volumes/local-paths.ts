@@ -9,23 +9,27 @@ import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import { resolveDataSource } from "#core/commands/volumes/volume-transfers.ts";
 import { confinedPatternsOf } from "#core/facts/access/confined-stacks.ts";
 import { specOf } from "#core/facts/services/current-version.ts";
-import { nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
+import { copiesWith, nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 import { currentEditOf, isConfiguration } from "#core/facts/volumes/sent-files.ts";
-import { supports, nodeSupports } from "#core/model/features.ts";
+import { type Feature, supports, nodeSupports } from "#core/model/features.ts";
 import type { Volume } from "#core/model/records.ts";
 import { isStackName } from "#core/model/services/stack-name.ts";
 import { matchesStack } from "#core/model/services/stack-name.ts";
 import type { State } from "#core/model/world.ts";
 import { withFirstDigest, listSentFiles } from "#core/volumes/sent-listing.ts";
 import { type Handlers, requireStackAccess } from "../../server/bind.ts";
+import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
+import { areLost, readDeployedFiles } from "./deployed-files.ts";
 
 const FIRST_DOCKER_WITH_SUBPATHS = 26;
 
+type Listings = "GET /v1/volumes/{ref}/listing" | "POST /v1/volumes/{ref}/listing" | "GET /v1/volumes/{ref}/sent-files";
+
 export function localPathHandlers(
   deps: ApiDependencies,
-): Pick<Handlers<typeof contract>, "GET /v1/stacks/{name}/local-paths" | "GET /v1/volumes/{ref}/listing"> {
-  const { backend, nodeStreamLimits } = deps;
+): Pick<Handlers<typeof contract>, "GET /v1/stacks/{name}/local-paths" | Listings> {
+  const { backend } = deps;
   return {
     "GET /v1/stacks/{name}/local-paths": ({ params: { name }, actor }) => {
       if (!isStackName(name)) throw new DavitError("invalid_input", `'${name}' is not a valid stack name`);
@@ -48,16 +52,27 @@ export function localPathHandlers(
         ),
       };
     },
+    ...listingHandlers(deps),
+  };
+}
+
+function listingHandlers(deps: ApiDependencies): Pick<Handlers<typeof contract>, Listings> {
+  const { backend, nodeStreamLimits } = deps;
+  return {
     "GET /v1/volumes/{ref}/listing": async ({ params: { ref }, query, actor }) => {
       const world = backend.world();
-      const volume = findByNameOrId("volume", world.state.volume.values(), ref);
-      requireStackAccess(deps, actor, "volume.export", volume.stack);
+      const volume = exportableVolume(deps, actor, ref);
       const withDigest = backend.dryRun((state, { hashBytes }) => unchanged(withFirstDigest(state, volume, hashBytes)));
-      const takesEdits = canTakeEdits(world.state, volume);
+      const takesEdits = nodesSupport(world.state, volume, "sentFiles");
       const lastSent = currentEditOf(world.state, volume) ?? withDigest.folder;
-      const sent = { ...optionalField("sentDigest", lastSent?.digest), takesEdits };
+      const sent = {
+        ...optionalField("sentDigest", lastSent?.digest),
+        takesEdits,
+        mergesEdits: nodesSupport(world.state, volume, "mergedEdits"),
+        ...((await areLost(world.state, backend.blobs, lastSent)) && { isLost: true }),
+      };
       if (query.node === undefined)
-        return { ...sent, ...(takesEdits && isConfiguration(world.state, volume) && { hasWrites: false }) };
+        return { ...sent, ...optionalField("hasWrites", takesEdits ? reportedWrites(world.state, volume) : undefined) };
       const sentFiles = backend.dryRun((state, { hashBytes }) =>
         unchanged(lastSent && listSentFiles(state, lastSent, hashBytes)),
       );
@@ -69,10 +84,30 @@ export function localPathHandlers(
         ...(takesEdits && { hasWrites: await backend.hasWrites(node.id, withDigest) }),
       }));
     },
+    "POST /v1/volumes/{ref}/listing": async ({ params: { ref }, query, body: { paths }, actor }) => {
+      const world = backend.world();
+      const volume = exportableVolume(deps, actor, ref);
+      const { node } = resolveDataSource(world.state, { ref, node: query.node, worldOf: () => world });
+      return { files: await nodeStreamLimits.during(actor, node, () => backend.listFiles(node.id, volume, paths)) };
+    },
+    "GET /v1/volumes/{ref}/sent-files": ({ params: { ref }, actor }) =>
+      readDeployedFiles(backend.world().state, backend.blobs, exportableVolume(deps, actor, ref)),
   };
 }
 
-function canTakeEdits(state: State, { id, folder }: Volume): boolean {
+/** The names and hashes of files tell something about them, so listing them takes the right to export them. */
+function exportableVolume(deps: ApiDependencies, actor: Actor, ref: string): Volume {
+  const volume = findByNameOrId("volume", deps.backend.world().state.volume.values(), ref);
+  requireStackAccess(deps, actor, "volume.export", volume.stack);
+  return volume;
+}
+
+function reportedWrites(state: State, volume: Volume): boolean | undefined {
+  if (isConfiguration(state, volume)) return false;
+  return copiesWith(pinOf(state, volume.id), "current").some(({ content }) => content === "written") || undefined;
+}
+
+function nodesSupport(state: State, { id, folder }: Volume, feature: Feature): boolean {
   const nodeIds = nodesWith(pinOf(state, id), "current").filter((nodeId) => state.node.has(nodeId));
-  return folder !== undefined && nodeIds.every((nodeId) => nodeSupports(state, nodeId, "sentFiles"));
+  return folder !== undefined && nodeIds.every((nodeId) => nodeSupports(state, nodeId, feature));
 }

@@ -1,80 +1,122 @@
-// Words the warning for edited files whose volume has a task's writes, with the commands that send them anyway. A file that
-// a task may have changed too gets a command of its own, because sending it destroys that change.
+// Words what a deployment says about the edits that do not arrive, with the commands that send them anyway. Changes that
+// look like a developer's own data get a note, and no warning.
 
 import { posix } from "node:path";
-import type { WritableFolder } from "#compose/resources/local-mounts.ts";
+import { formatPathList, type WritableFolder } from "#compose/resources/local-mounts.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
+import type { Danger } from "#core/base/errors.ts";
 import { quoteWord } from "#core/base/shell-word.ts";
 import { awaitedCompletions } from "#core/facts/services/completion.ts";
-import { isJobMode, type StackSpec } from "#core/model/services/service-spec.ts";
-import type { FolderVerdict } from "#core/volumes/folder-changes.ts";
-import type { CliContext } from "../../base/context.ts";
+import { isJobMode, type StackSpec, type VolumeSpec } from "#core/model/services/service-spec.ts";
+import type { ChosenEdits, LeftOutReason, LocalFolder } from "#core/volumes/choose-edits.ts";
 
-/** A local folder, and its volume's data on one node. */
-export type FolderCopy = {
+/** A local folder, and the volume that takes its place. */
+export type FolderVolume = Pick<LocalFolder, "local" | "ignoredPartOf" | "ignoredMounts"> & {
+  readonly cwd: string;
+  readonly stack: StackSpec;
+  readonly spec: VolumeSpec;
   readonly folder: WritableFolder;
   readonly volume: VolumeView;
-  readonly node: string;
-  /** Compares the local folder with a volume on that node. */
-  readonly compare: (volume: string) => Promise<FolderVerdict>;
 };
 
-/** With more differing files, their top folders are named instead. */
+/** A command for more files would fill the screen. */
 const MAX_NAMED_FILES = 20;
 
-export function describeConflict(
-  { cwd }: CliContext,
-  copy: FolderCopy,
-  { paths, riskyPaths }: Extract<FolderVerdict, { readonly kind: "written" }>,
-  stack: StackSpec,
-): string {
-  // A whole folder may have any file of a task.
-  const safePaths = paths.length > MAX_NAMED_FILES ? [] : paths.filter((path) => !riskyPaths.includes(path));
-  const groups = [
-    ["These files differ", safePaths],
-    [
-      "These files differ, and may have a task's writes that yours would destroy",
-      paths.filter((path) => !safePaths.includes(path)),
-    ],
-  ] as const;
-  const parts = groups.flatMap(([title, list]) => {
-    const more = list.length > MAX_NAMED_FILES ? ` and ${list.length - MAX_NAMED_FILES} more` : "";
-    return list.length === 0
-      ? []
-      : `${title}: ${list.slice(0, MAX_NAMED_FILES).join(", ")}${more}\n  ${overwriteAdvice(cwd, copy, list, stack)}`;
-  });
-  return `a task has written to ${copy.volume.name}. ${parts.join("\n  ")}`;
+const REASONS: Readonly<Record<LeftOutReason, string>> = {
+  database: "they belong to a database",
+  ignoredFolder: "Git ignores their folder, and a task has written there",
+  untrackedRemoval: "they are removals, and davit deletes only files that Git has tracked",
+  writtenDirectory: "Git does not track these new files, and a task has written in their directory",
+  changedOnNode: "Git ignores these files, and a task has changed them too",
+};
+
+export function notSent({ path }: WritableFolder, reason: string): string {
+  return `warning: your changes of '${path}' are not sent: ${reason}`;
 }
 
-function overwriteAdvice(
-  cwd: string,
-  { folder, volume, node }: FolderCopy,
+export function conflictDanger(subject: FolderVolume, paths: readonly string[]): Danger {
+  const { folder, volume, spec } = subject;
+  const files = spec.folder?.isFile === true ? `'${folder.path}'` : `${formatPathList(paths)} in '${folder.path}'`;
+  return {
+    kind: "edit_conflict",
+    subject: volume.name,
+    message: `both you and a task have changed ${files}, so ${volume.name} would keep the task's version`,
+    hint: `to use yours and lose the task's, run this first: ${overwriteCommand(subject, paths)}`,
+  };
+}
+
+export function describeMissedEdits(subject: FolderVolume, paths: readonly string[]): string {
+  const { folder, volume } = subject;
+  return `warning: your changes of '${folder.path}' may not be in use: ${volume.name} has other contents for ${formatPathList(paths)}. A task has changed them meanwhile, or none has started yet
+  To overwrite them with yours: ${overwriteCommand(subject, paths, true)}`;
+}
+
+export function describeLeftOut(subject: FolderVolume, leftOut: ChosenEdits["leftOut"]): readonly string[] {
+  const { folder, local, ignoredPartOf } = subject;
+  const tracked = new Set(local.flatMap(({ path, isTracked }) => (isTracked ? path : [])));
+  const named = leftOut.filter(({ path, reason }) => reason !== "database" || tracked.has(path));
+  const isExpected = ({ path, reason }: (typeof named)[number]): boolean =>
+    reason === "database" || ignoredPartOf(path) !== undefined;
+  const lines = [...Map.groupBy(named, (one) => `${one.reason} ${isExpected(one)}`).values()].flatMap((group) => {
+    const [first] = group;
+    if (first === undefined) return [];
+    const [paths, reason] = [group.map(({ path }) => path), REASONS[first.reason]];
+    const parts = [...new Set(paths.map((path) => (paths.length > MAX_NAMED_FILES && ignoredPartOf(path)) || path))];
+    if (isExpected(first))
+      return `note: changes of '${folder.path}' stay on this machine, because ${reason}: ${formatPathList(parts)}`;
+    return `${notSent(folder, formatPathList(paths))}, because ${reason}
+  To send them: ${overwriteCommand(subject, paths, true)}`;
+  });
+  return [...describeUnread(subject), ...lines];
+}
+
+function describeUnread({ folder, ignoredPartOf, ignoredMounts }: FolderVolume): readonly string[] {
+  const paths = (folder.unreadPaths ?? []).filter((path) =>
+    path === ""
+      ? !ignoredMounts.includes("")
+      : (ignoredPartOf(path) ?? ignoredPartOf(`${path}/any name`)) === undefined,
+  );
+  if (paths.length === 0) return [];
+  const reason = paths.includes("") ? "it is too large or cannot be read" : `${formatPathList(paths)} cannot be read`;
+  return [notSent(folder, reason)];
+}
+
+/** Makes the volume equal to the local folder at these paths. */
+function overwriteCommand(
+  { cwd, stack, spec, folder, volume, local }: FolderVolume,
   paths: readonly string[],
-  stack: StackSpec,
+  restarts = false,
 ): string {
-  const spec = stack.volumes.find((one) => one.folder?.path === folder.path);
-  const isFile = spec?.folder?.isFile === true;
+  const isFile = spec.folder?.isFile === true;
   // A migration has no running container, and a restart would repeat it.
   const migrations = stack.services.flatMap(awaitedCompletions);
   const mounts = stack.services.flatMap(({ name, template, mode }) =>
     template.container.mounts.flatMap((mount) =>
-      mount.kind === "volume" && mount.volume === spec?.name && !isJobMode(mode) && !migrations.includes(name)
+      mount.kind === "volume" && mount.volume === spec.name && !isJobMode(mode) && !migrations.includes(name)
         ? { ...mount, service: name.slice(stack.name.length + 1) }
         : [],
     ),
   );
   const directory = posix.relative(cwd, folder.directory) || ".";
   const tar = (files: readonly string[]): string => `tar -c -C ${[directory, ...files].map(quoteWord).join(" ")}`;
-  const [first = ""] = paths;
   const writer = mounts.find(({ readOnly, subpath }) => !readOnly && (isFile || subpath === undefined));
   if (writer === undefined)
-    return `To replace all of the volume's data with yours: ${tar([isFile ? `./${first}` : "."])} | davit volume import ${volume.name} --node ${node}`;
-  const named = paths.length > MAX_NAMED_FILES ? [...new Set(paths.map((path) => path.split("/")[0] ?? ""))] : paths;
+    return `${tar([isFile ? `./${paths[0]}` : "."])} | davit volume import ${volume.name} --node ${volume.nodes[0]} # replaces all of its data`;
+  const here = new Set(local.map(({ path }) => path));
+  const named = paths.slice(0, MAX_NAMED_FILES);
+  const [copied, removed] = [named.filter((path) => here.has(path)), named.filter((path) => !here.has(path))];
   const destination = quoteWord(`${writer.service}:${writer.target}`);
-  const copy =
-    paths.length === 1 && !first.includes("/")
-      ? `davit cp -p ${stack.name} ${quoteWord(`./${posix.join(directory, first)}`)} ${destination}`
-      : `${tar(named.map((path) => `./${path}`))} | davit cp -p ${stack.name} - ${destination}`;
-  const services = [...new Set(mounts.map(({ service }) => service))].join(" ");
-  return `To overwrite them with yours: ${copy} && davit restart -p ${stack.name} ${services}`;
+  const copy = isFile
+    ? `davit cp -p ${stack.name} ${quoteWord(`./${posix.join(directory, copied[0] ?? "")}`)} ${destination}`
+    : `${tar(copied.map((path) => `./${path}`))} | davit cp -p ${stack.name} - ${destination}`;
+  const targets = removed.map((path) => quoteWord(posix.join(writer.target, path)));
+  const commands = [
+    ...(copied.length > 0 ? [copy] : []),
+    ...(removed.length > 0 ? [`davit exec -p ${stack.name} ${writer.service} rm ${targets.join(" ")}`] : []),
+    ...(restarts
+      ? [`davit restart -p ${stack.name} ${[...new Set(mounts.map(({ service }) => service))].join(" ")}`]
+      : []),
+  ];
+  const rest = paths.length - named.length;
+  return `${commands.join(" && ")}${rest > 0 ? ` # and the same for ${rest} more` : ""}`;
 }

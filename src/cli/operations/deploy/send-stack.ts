@@ -56,10 +56,13 @@ export async function sendStack(
     withoutUnsupportedFields(client, { ...spec, project, ...(source && { source }) });
   const query = await queryOf(context, loaded, deployed, flags);
   printTargetCluster(context);
+  const { planFolderEdits } = await import("./edited-folders.ts");
+  const edits = await planFolderEdits(context, stack, loaded.writableFolders ?? []);
   const local = [
     ...(loaded.dangers ?? []),
     ...(await findOlderCommitDangers(context, stack.name, directory, source)),
     ...(await findDataDangers(context, stack, flags)),
+    ...edits.dangers,
   ];
   const consent = new Consent(context, flags);
   const dangersOf = ({ steps, dangers = [] }: DeployView): readonly Danger[] =>
@@ -75,18 +78,15 @@ export async function sendStack(
   const check = (body: StackSpec): Promise<void> =>
     (checked ??= planOf(body).then((plan) => consent.require(dangersOf(plan))));
   if (build !== undefined)
-    await check(await bodyOf(stack)).catch((error: unknown) => {
+    await check(await bodyOf(edits.addTo(stack))).catch((error: unknown) => {
       // A confined token may get the right to an image's name only by its push. The later request decides that.
       if (!(error instanceof DavitError) || error.code !== "forbidden") throw error;
       checked = undefined;
       return consent.require(local);
     });
-  const { planFolderEdits, warnOfRefusedEdits } = await import("./edited-folders.ts");
-  const built = await bodyOf((await build?.()) ?? stack);
-  const folderPlan = await planFolderEdits(context, built, loaded.writableFolders ?? []);
-  const body = folderPlan.stack;
+  const body = await bodyOf(edits.addTo((await build?.()) ?? stack));
   if (local.length > 0 && !flags.dryRun) await check(body);
-  await uploadFolders(context, body, loaded.folders, flags.dryRun, () => check(body));
+  await uploadFolders(context, body, [...loaded.folders, ...edits.folders], flags.dryRun, () => check(body));
   const plan = flags.dryRun
     ? await planOf(body)
     : await consent
@@ -96,8 +96,9 @@ export async function sendStack(
         .catch(locate);
   const shown = flags.dryRun ? dangersOf(plan) : [];
   printPlan(context, plan, shown, flags);
+  for (const line of edits.remarks) printInfo(context, line);
   await consent.require(shown);
-  return { plan, checkEdits: () => warnOfRefusedEdits(context, folderPlan) };
+  return { plan, checkEdits: edits.checkArrival };
 }
 
 function printPlan(context: CliContext, plan: DeployView, dangers: readonly Danger[], { json }: SendFlags): void {

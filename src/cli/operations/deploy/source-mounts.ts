@@ -1,5 +1,5 @@
 // Warns about a service that mounts its build context over the code of its image, as files for development do. The
-// folder becomes a volume, which keeps its old files once a task has written to it.
+// folder becomes a volume, which does not get what the build has made.
 
 import { posix } from "node:path";
 import type { BuildSpec } from "#compose/spec/build.ts";

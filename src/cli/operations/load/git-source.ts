@@ -6,12 +6,14 @@ import type { VersionSource } from "#contract/services/service-spec.ts";
 import type { CliContext } from "../../base/context.ts";
 
 const TIMEOUT_MS = 5_000;
+/** Enough for the names of all files of a large repository. */
+const MAX_OUTPUT_BYTES = 64 * 1_048_576;
 const MAX_AUTHOR_CHARS = 200;
 const MAX_BRANCH_CHARS = 255;
 
 /** Rejects if Git ends with another exit code than 0. */
 export async function runGit({ env }: CliContext, folder: string, ...args: readonly string[]): Promise<string> {
-  const options = { cwd: folder, env, timeout: TIMEOUT_MS };
+  const options = { cwd: folder, env, timeout: TIMEOUT_MS, maxBuffer: MAX_OUTPUT_BYTES };
   return (await promisify(execFile)("git", ["--no-optional-locks", ...args], options)).stdout;
 }
 

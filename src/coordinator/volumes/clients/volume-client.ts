@@ -23,7 +23,7 @@ export type VolumeClient = {
   readonly findContinued: (oldNode: Node, currentNode: Node, names: readonly string[]) => Promise<readonly string[]>;
   /** Streams the data of a volume as a tar archive. Returns the reason if that may not show one moment. */
   readonly exportArchive: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, string | void>;
-  readonly listFiles: (node: Node, volume: string) => Promise<readonly ListedFile[]>;
+  readonly listFiles: (node: Node, volume: string, paths?: readonly string[]) => Promise<readonly ListedFile[]>;
   /**
    * Unpacks an archive into a temporary staging volume, which is deleted on failure. Resolves once all data is on disk.
    * With `deletePrevious`, the volume's current files are deleted if the disk cannot hold both the old and the new
@@ -119,7 +119,7 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     checkOldData: async (node, volume, replaced) => {
       await operations.call(node, "checkOldData", { volume, replaced }).catch(ignoreNotFound);
     },
-    listFiles: (node, volume) => listFiles(input, node, volume),
+    listFiles: (...query) => listFiles(input, ...query),
     fingerprint: (node, volume) => operations.call(node, "fingerprintData", { volume }),
     discardStaging,
     listStaging: async (node) =>
@@ -195,10 +195,19 @@ async function checkMove(
   }
 }
 
-async function listFiles({ operations }: CopyTransports, node: Node, volume: string): Promise<readonly ListedFile[]> {
+async function listFiles(
+  { operations }: CopyTransports,
+  node: Node,
+  volume: string,
+  paths?: readonly string[],
+): Promise<readonly ListedFile[]> {
+  const listing =
+    paths === undefined
+      ? operations.stream(node, "listFiles", { volume })
+      : operations.stream(node, "listPaths", { volume }, { input: [Buffer.from(JSON.stringify(paths))] });
   const chunks: Uint8Array[] = [];
   let bytes = 0;
-  for await (const chunk of operations.stream(node, "listFiles", { volume })) {
+  for await (const chunk of listing) {
     chunks.push(chunk);
     bytes += chunk.length;
     if (bytes > 2 * MAX_LISTING_BYTES) throw new DavitError("unavailable", `${node.name} lists too many files`);

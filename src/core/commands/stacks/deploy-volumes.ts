@@ -90,7 +90,7 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   addStepWithEvent(deploy, "update", "volume", existing, describeSettingsChange(existing, next));
 }
 
-/** A client sends an edit only after it has found no writes, so the nodes are asked again about earlier ones. */
+/** Earlier writes may be gone, or be a part of the edit now, so the nodes are asked again. */
 function withEdit({ state, context, changeSet }: DeployContext, volume: Volume, spec: VolumeSpec): Volume {
   const edits = editsAfter(state, volume, spec);
   if (edits === undefined) return volume;

@@ -8,6 +8,7 @@ import { isCompleted } from "../../facts/services/tasks.ts";
 import { copiesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { currentEditOf, editIdOf, editOf } from "../../facts/volumes/sent-files.ts";
 import { servicesMounting } from "../../facts/volumes/volume-users.ts";
+import { nodeSupports } from "../../model/features.ts";
 import type { Volume, Service } from "../../model/records.ts";
 import { type ServiceSpec, type VolumeSpec, isJobMode } from "../../model/services/service-spec.ts";
 import type { VolumeEdit } from "../../model/volumes/sent-files.ts";
@@ -82,10 +83,14 @@ export function needsRestartForFiles(state: State, service: Service, version: nu
   return tasks.length > 0 && tasks.every((task) => task.specVersion === version && !isCompleted(state, task));
 }
 
-/** Names the files that a rollback cannot restore. */
+/** Names the files that a rollback cannot restore, because an agent before davit 0.7.0 does not merge them. */
 export function writtenFileWarnings(state: State, current: ServiceSpec, target: ServiceSpec): readonly string[] {
   return volumesWithOtherFiles(state, current, target)
-    .filter(({ id }) => copiesWith(pinOf(state, id), "current").some(({ content }) => content === "written"))
+    .filter(({ id }) =>
+      copiesWith(pinOf(state, id), "current").some(
+        ({ content, nodeId }) => content === "written" && !nodeSupports(state, nodeId, "mergedEdits"),
+      ),
+    )
     .map(
       ({ name, folder }) =>
         `${current.name} keeps the present files of '${folder?.path}', because a task has written to ${name}. To overwrite a file, use davit cp`,

@@ -12,10 +12,12 @@ export type Permissions = { readonly mode: number; readonly uid?: number; readon
  * file's content in Base64, and `to` is a symlink's target.
  */
 export type FolderEntry = FileEntry<{ readonly data: string }> | DirectoryOrLink;
-export type FileEntry<Contents> = { readonly kind: "file"; readonly path: string } & Permissions & Contents;
+export type FileEntry<Contents> = { readonly kind: "file"; readonly path: string } & Permissions & Tracking & Contents;
 export type DirectoryOrLink =
   | ({ readonly kind: "directory"; readonly path: string } & Permissions)
-  | { readonly kind: "link"; readonly path: string; readonly to: string };
+  | ({ readonly kind: "link"; readonly path: string; readonly to: string } & Tracking);
+/** Set in a writable folder if Git tracked the file when it was deployed. */
+export type Tracking = { readonly isTracked?: true };
 
 export const FOLDER_ROOT = ".";
 /** Placeholder files, whose only purpose is to keep an empty directory in a Git repository. */
@@ -28,6 +30,10 @@ export const MAX_FOLDER_ENTRIES = 1_000;
 const MAX_PATH_LENGTH = 4_096;
 const MAX_MODE = 0o777;
 export const MAX_OWNER_ID = 4_294_967_294;
+
+export function trackingOf({ isTracked }: Tracking): Tracking {
+  return isTracked === true ? { isTracked } : {};
+}
 
 /** Sorts the entries, so that the same folder always has the same encoding. */
 export function encodeFolder(entries: readonly FolderEntry[]): Uint8Array {

@@ -17,7 +17,7 @@ export type KnownFiles = {
 /** `sent`: a copy has exactly the files of one deployment. `written`: it has anything else. */
 export type CopyContent = "sent" | "written";
 
-/** The files that a volume gets before a task starts, unless a task has written to it. */
+/** The files that a volume gets before a task starts. What tasks have written stays. */
 export type WantedFiles = KnownFiles & { readonly digest: string; readonly isFile?: true };
 
 export type WithSentFiles = { readonly folder?: SentFiles; readonly edits?: readonly VolumeEdit[] };

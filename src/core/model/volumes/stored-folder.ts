@@ -14,6 +14,7 @@ import {
   type FileEntry,
   isIntegerUpTo,
   type Permissions,
+  trackingOf,
 } from "./folder-contents.ts";
 import { allSentFilesOf, type WithSentFiles } from "./sent-files.ts";
 
@@ -89,10 +90,11 @@ export function packFolder(
       return offset + sizeBytes;
     }, 0);
   const index = sorted.map((entry): IndexEntry => {
-    if (entry.kind === "link") return { kind: "link", path: entry.path, to: entry.to };
+    if (entry.kind === "link") return { kind: "link", path: entry.path, to: entry.to, ...trackingOf(entry) };
     const { kind, path, mode } = entry;
     if (kind === "directory") return { kind, path, mode, ...ownerOf(entry) };
-    return { kind, path, mode, ...ownerOf(entry), ...(locations.get(path) ?? { layer: 0, offset: 0, sizeBytes: 0 }) };
+    const location = locations.get(path) ?? { layer: 0, offset: 0, sizeBytes: 0 };
+    return { kind, path, mode, ...ownerOf(entry), ...trackingOf(entry), ...location };
   });
   const layers = [
     addBlob(() => utf8(canonicalJson(index))),

@@ -17,7 +17,7 @@ import { expect, test } from "vitest";
 import { hashBytes } from "#compose-disk/read-file.ts";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
 import { digestOfFiles, fileContent } from "#core/volumes/folder-changes.ts";
-import { journalPathOf } from "#workers/agent/volumes/sent-files/read-volume.ts";
+import { journalPathOf } from "#workers/agent/volumes/sent-files/journal.ts";
 import { SentFilesStore } from "#workers/agent/volumes/sent-files/sent-files-store.ts";
 
 type Files = Readonly<Record<string, string>>;
@@ -87,12 +87,15 @@ test.each<[string, (root: string) => void]>([
   ["added an empty file", (root) => write(root, { lock: "" })],
   ["deleted a file", (root) => rmSync(join(root, "same"))],
   ["added a link", (root) => symlinkSync("same", join(root, "link"))],
-])("a volume is data, and keeps its files, once a task has %s", async (_, act) => {
+])("a volume is data once a task has %s, and gets an edit and its rollback beside that", async (_, act) => {
   const { path, start, read, check } = volumeWith([FIRST, SECOND]);
   expect(await check()).toBe("sent");
   act(path);
   const before = read();
   await start(SECOND);
+  const { "old/page": _removed, ...staying } = before;
+  expect([read(), await check()]).toEqual([{ ...staying, index: "22", "new/page": "2" }, "written"]);
+  await start(FIRST);
   expect([read(), await check()]).toEqual([before, "written"]);
 });
 

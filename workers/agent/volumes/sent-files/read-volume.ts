@@ -1,28 +1,16 @@
-// Reads a volume to find out which of the sent files it has. A journal beside the data says which it was given last, so
-// that a task's write counts even if it equals another version. It also names the files that are being replaced, so that
-// an interrupted replacement is not taken for a write.
+// Reads a volume to find out whether it has exactly the files of one deployment, or a task has written to it.
 
 import { createHash } from "node:crypto";
-import { stat } from "node:fs/promises";
-import { dirname, join } from "node:path";
 import type { CopyContent, KnownFiles } from "#core/model/volumes/sent-files.ts";
 import { MAX_STORED_FOLDER_ENTRIES } from "#core/model/volumes/stored-folder.ts";
-import { findSentDigest, hasOnlyPlaceholders, type ListedFile } from "#core/volumes/folder-changes.ts";
-import { readIfExists } from "../../os/disk.ts";
+import { DIRECTORY, findSentDigest, hasOnlyPlaceholders, type ListedFile } from "#core/volumes/folder-changes.ts";
+import { isMountStub } from "#core/volumes/merge-files.ts";
 import { walk } from "../base/walk.ts";
 import { type FolderFile, listFolder } from "../transfer/list-files.ts";
+import { type Journal, readJournal, saveJournal } from "./journal.ts";
 
 /** File times are coarse, so a file that has changed this recently may change again without a new time. */
 const TIME_PRECISION_MS = 2_000;
-
-/** `before` is what the volume had at the `paths`. */
-export type Journal = {
-  /** The journal ends when the data folder's inode changes, or the volume's first files do. */
-  readonly subject: string;
-  readonly digest?: string;
-  readonly paths: readonly string[];
-  readonly before: readonly ListedFile[];
-};
 
 type VolumeFiles = {
   readonly files: readonly FolderFile[];
@@ -32,14 +20,8 @@ type VolumeFiles = {
   readonly digest: string | undefined;
 };
 
-export function journalPathOf(dataPath: string): string {
-  return join(dirname(dataPath), "davit-sent-files.json");
-}
-
 export async function readVolume(path: string, known: KnownFiles): Promise<VolumeFiles> {
-  const subject = `${(await stat(path, { bigint: true })).ino} ${known.digests[0]}`;
-  const stored = JSON.parse((await readIfExists(journalPathOf(path))) ?? "null") as Journal | null;
-  const journal = stored?.subject === subject ? stored : { subject, paths: [], before: [] };
+  const journal = await readJournal(path, known);
   const files = await Array.fromAsync(listFolder(path));
   const replaced = new Set(journal.paths);
   const earlier = [...files.filter((file) => !replaced.has(file.path)), ...journal.before];
@@ -49,9 +31,19 @@ export async function readVolume(path: string, known: KnownFiles): Promise<Volum
 
 /** Returns undefined for a folder that is only there to be written to. */
 export async function readContent(path: string, known: KnownFiles): Promise<CopyContent | undefined> {
-  const { files, digest } = await readVolume(path, known);
+  const { files, journal, digest } = await readVolume(path, known);
   if (digest === undefined) return "written";
+  // The first edit needs these files, because a task may write as it stops for that edit. A full disk must not matter.
+  if (journal.files === undefined && journal.paths.length === 0)
+    await saveJournal(path, { ...journal, digest, files: withoutStubs(files, known) }).catch(() => undefined);
   return hasOnlyPlaceholders(files) ? undefined : "sent";
+}
+
+/** Returns the files of a volume without writes as deployed ones. */
+export function withoutStubs(files: readonly FolderFile[], { mountPoints }: KnownFiles): readonly ListedFile[] {
+  return files
+    .filter(({ path, content }) => content === DIRECTORY || !isMountStub(path, content, mountPoints))
+    .map(({ stats: _stats, ...file }) => file);
 }
 
 /** Returns a value that changes with any file, or undefined if that is not certain. */

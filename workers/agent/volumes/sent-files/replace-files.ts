@@ -1,141 +1,143 @@
-// Replaces the sent files of a volume with others. Running containers keep their mounts, so the folders stay, and only
-// the files that differ change. No path is followed through a link, which a container can create at any time.
+// Gives a volume the sent files of a task's version. It unpacks them beside the data, lets `mergeFiles` decide what
+// changes, and keeps the journal, so that the next start ends a merge that was interrupted.
 
-import { constants, type Stats } from "node:fs";
-import { type FileHandle, mkdir, open, readFile, rename, rm, rmdir, stat, unlink } from "node:fs/promises";
-import { basename, dirname, join } from "node:path";
+import { lstat, mkdir, readFile, rm, stat, unlink } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import type { WantedFiles } from "#core/model/volumes/sent-files.ts";
-import { DIRECTORY } from "#core/volumes/folder-changes.ts";
-import { writeDurably } from "../../os/disk.ts";
-import { syncDirectory } from "../../os/write-folder.ts";
-import { type FolderFile, listFolder } from "../transfer/list-files.ts";
-import { type Journal, journalPathOf, readVolume } from "./read-volume.ts";
+import { decodeNotes, deployedFilesOf, type EditNotes, MAX_NOTES_BYTES, NOTES_FILE } from "#core/volumes/edit-notes.ts";
+import type { ListedFile } from "#core/volumes/folder-changes.ts";
+import {
+  ABSENT,
+  contentsByPath,
+  databasePathsIn,
+  type DeployedFiles,
+  isFile,
+  mergeFiles,
+  replaceableFiles,
+} from "#core/volumes/merge-files.ts";
+import { ifExists } from "#disk/read-file.ts";
+import { type FolderFile, listAround, listFolder } from "../transfer/list-files.ts";
+import { changeFiles, copyPermissions } from "./change-files.ts";
+import { type Journal, readJournal, saveJournal } from "./journal.ts";
+import { readVolume, withoutStubs } from "./read-volume.ts";
 
-const NO_LINK = constants.O_NOFOLLOW | constants.O_NONBLOCK;
-const PERMISSION_BITS = 0o777;
-
-/** Changes nothing if a task has written to the volume. The new files are complete before the first old one goes. */
+/** The new files are complete before the first old one goes. */
 export async function replaceSentFiles(
   root: string,
   wanted: WantedFiles,
   writeFiles: (path: string) => Promise<void>,
 ): Promise<void> {
-  const { digest, journal } = await readVolume(root, wanted);
-  if (digest === undefined) return;
-  if (digest === wanted.digest && journal.paths.length === 0) {
-    // A full disk must not keep a task from starting with the right files.
-    if (journal.digest === undefined) await saveJournal(root, { ...journal, digest }).catch(() => undefined);
-    return;
-  }
+  const journal = await readJournal(root, wanted);
+  const isInterrupted = journal.paths.length > 0;
+  const isCurrent = !isInterrupted && journal.digest === wanted.digest;
+  if (isCurrent && journal.files !== undefined) return;
+  if (!isInterrupted && journal.digest === undefined && (await hasExactly(root, wanted, journal))) return;
   const staging = join(dirname(root), "davit-new-files");
-  await rm(staging, { recursive: true, force: true });
-  await mkdir(staging);
   try {
+    await rm(staging, { recursive: true, force: true });
+    await mkdir(staging);
     await writeFiles(staging);
-    await moveIn(staging, root, wanted);
+    await moveIn(staging, root, wanted, journal);
+  } catch (error) {
+    // A full disk must not keep a task from starting with the right files.
+    if (!isCurrent) throw error;
   } finally {
     await rm(staging, { recursive: true, force: true });
   }
 }
 
-async function moveIn(staging: string, root: string, wanted: WantedFiles): Promise<void> {
-  const next = byPath(await Array.fromAsync(listFolder(staging)));
-  // Another task may have written while the new files were unpacked.
-  const { files, journal, digest } = await readVolume(root, wanted);
-  if (digest === undefined) return;
-  const old = byPath(files);
-  const removed = filesToRemove(files, next, wanted);
-  const changed = new Set(next.values().filter(({ path, content }) => old.get(path)?.content !== content));
-  const paths = [...removed, ...changed].map(({ path }) => path);
-  await saveJournal(root, withPaths(journal, paths, old));
-  for (const file of removed) await atPath(root, file.path, file.content === DIRECTORY ? removeIfEmpty : unlink);
-  for (const file of next.values()) {
-    const { path, stats } = file;
-    const before = old.get(path)?.stats;
-    // A container that mounts this file itself would keep the old one, and write to that.
-    const isMounted = wanted.mountPoints.includes(path) && stats.isFile() && before?.isFile() === true;
-    if (changed.has(file)) await atPath(root, path, (to) => put(join(staging, path), to, stats, isMounted));
-    else if (!stats.isSymbolicLink() && !hasSamePermissions(stats, before))
-      await atPath(root, path, (to) => setPermissions(to, stats));
-  }
-  if (wanted.isFile !== true) await setPermissions(root, await stat(staging));
-  for (const folder of new Set(paths.map(dirname)))
-    if (folder === "." || next.get(folder)?.content === DIRECTORY) await atPath(root, `${folder}/.`, syncDirectory);
-  await saveJournal(root, { subject: journal.subject, digest: wanted.digest, paths: [], before: [] });
+/** As a new volume has. It got the notes with its files. */
+async function hasExactly(root: string, wanted: WantedFiles, journal: Journal): Promise<boolean> {
+  await unlink(join(root, NOTES_FILE)).catch(() => undefined);
+  const { digest, files } = await readVolume(root, wanted);
+  if (digest !== wanted.digest) return false;
+  await saveJournal(root, { ...journal, digest, files: withoutStubs(files, wanted) }).catch(() => undefined);
+  return true;
 }
 
-function saveJournal(root: string, journal: Journal): Promise<void> {
-  return writeDurably(journalPathOf(root), JSON.stringify(journal));
-}
-
-function byPath(files: readonly FolderFile[]): ReadonlyMap<string, FolderFile> {
-  return new Map(files.map((file) => [file.path, file]));
-}
-
-/** Lists each folder after its content. Mount points stay, and so do empty folders, which a task may have made. */
-function filesToRemove(
-  files: readonly FolderFile[],
-  next: ReadonlyMap<string, FolderFile>,
-  { mountPoints }: WantedFiles,
-): readonly FolderFile[] {
-  const parents = new Set(files.map(({ path }) => dirname(path)));
-  return files.toReversed().filter(({ path, stats }) => {
-    const successor = next.get(path);
-    if (successor !== undefined) return successor.stats.isDirectory() !== stats.isDirectory();
-    if (mountPoints.includes(path)) return !stats.isDirectory() && stats.size > 0;
-    return !stats.isDirectory() || parents.has(path) || next.get(dirname(path))?.stats.isDirectory() === false;
+async function moveIn(staging: string, root: string, wanted: WantedFiles, journal: Journal): Promise<void> {
+  const { mountPoints } = wanted;
+  const [notes, staged] = [await readNotes(staging), await Array.fromAsync(listFolder(staging))];
+  const next = deployedFilesOf(
+    staged.map(({ stats: _stats, ...file }) => file),
+    notes,
+  );
+  // Only now, because another task may have written while the new files were unpacked.
+  const unwritten = notes === undefined ? await filesIfUnwritten(root, wanted) : undefined;
+  const replaceable = unwritten
+    ? replaceableFiles(withoutStubs(unwritten, wanted), next)
+    : replaceableAmongWrites(journal, next, staged, notes);
+  const stored =
+    unwritten ??
+    (await Array.fromAsync(
+      listAround(
+        root,
+        replaceable.map(({ path }) => path),
+      ),
+    ));
+  const steps = mergeFiles({
+    replaceable: [...replaceable, ...torn(journal, stored, wanted)],
+    wanted: next.files,
+    stored,
+    mountPoints,
+  });
+  await saveJournal(root, withPaths(journal, [...steps.remove, ...steps.put], stored, next.files));
+  await changeFiles({ root, staging, staged, stored, steps, mountPoints, wanted: next.files, isWritten: !unwritten });
+  if (unwritten) await copyPermissions(root, staged, unwritten, wanted.isFile ? undefined : await stat(staging));
+  await saveJournal(root, {
+    subject: journal.subject,
+    digest: wanted.digest,
+    files: next.files,
+    paths: [],
+    before: [],
   });
 }
 
-function withPaths(journal: Journal, paths: readonly string[], old: ReadonlyMap<string, FolderFile>): Journal {
-  const added = [...new Set(paths).difference(new Set(journal.paths))];
-  const before = added.flatMap((path) => old.get(path) ?? []).map(({ path, content }) => ({ path, content }));
-  return { ...journal, paths: [...journal.paths, ...added], before: [...journal.before, ...before] };
+async function readNotes(staging: string): Promise<EditNotes | undefined> {
+  const path = join(staging, NOTES_FILE);
+  const stats = await ifExists(lstat(path));
+  return stats?.isFile() === true && stats.size <= MAX_NOTES_BYTES ? decodeNotes(await readFile(path)) : undefined;
 }
 
-/** Calls `act` with a name for the path whose folders are no links. */
-async function atPath(root: string, path: string, act: (location: string) => Promise<void>): Promise<void> {
-  const inFolder = async (location: string): Promise<void> => {
-    await using folder = await open(location, constants.O_RDONLY | constants.O_DIRECTORY | NO_LINK);
-    await act(`/proc/self/fd/${folder.fd}/${basename(path)}`);
+async function filesIfUnwritten(root: string, wanted: WantedFiles): Promise<readonly FolderFile[] | undefined> {
+  const { files, digest } = await readVolume(root, wanted);
+  return digest === undefined ? undefined : files;
+}
+
+function replaceableAmongWrites(
+  { files: last, paths, before, after = [] }: Journal,
+  next: DeployedFiles,
+  staged: readonly ListedFile[],
+  notes: EditNotes | undefined,
+): readonly ListedFile[] {
+  const [contents, available] = [contentsByPath(next.files), contentsByPath(staged)];
+  // Files without notes were meant for a volume without writes, so they may have a database.
+  const databases = notes === undefined ? databasePathsIn(staged).union(databasePathsIn(last ?? [])) : new Set();
+  const halfway = paths.map((path) => ({ path, content: ABSENT }));
+  return [...replaceableFiles(last, next), ...before, ...halfway, ...after].filter(
+    ({ path }) => !databases.has(path) && (available.has(path) || !contents.has(path)),
+  );
+}
+
+/** A mounted file is written in place, so an interruption can leave a mix of two versions there. */
+function torn({ paths }: Journal, stored: readonly ListedFile[], { mountPoints }: WantedFiles): readonly ListedFile[] {
+  return stored.filter(({ path, content }) => mountPoints.includes(path) && paths.includes(path) && isFile(content));
+}
+
+function withPaths(
+  journal: Journal,
+  paths: readonly string[],
+  stored: readonly ListedFile[],
+  wanted: readonly ListedFile[],
+): Journal {
+  const [all, added] = [new Set(paths), new Set(paths).difference(new Set(journal.paths))];
+  const among = (files: readonly ListedFile[], chosen: ReadonlySet<string>): readonly ListedFile[] =>
+    files.filter(({ path }) => chosen.has(path)).map(({ path, content }) => ({ path, content }));
+  const after = [...(journal.after ?? []), ...among(wanted, all)];
+  return {
+    ...journal,
+    paths: [...journal.paths, ...added],
+    before: [...journal.before, ...among(stored, added)],
+    after: [...new Map(after.map((file) => [`${file.content} ${file.path}`, file])).values()],
   };
-  await (dirname(path) === "." ? inFolder(root) : atPath(root, dirname(path), inFolder));
-}
-
-async function removeIfEmpty(path: string): Promise<void> {
-  await rmdir(path).catch((error: unknown) => {
-    if ((error as NodeJS.ErrnoException).code !== "ENOTEMPTY") throw error;
-  });
-}
-
-async function put(from: string, to: string, stats: Stats, keepsInode: boolean): Promise<void> {
-  if (stats.isDirectory()) {
-    await mkdir(to);
-    return await setPermissions(to, stats);
-  }
-  if (!keepsInode) return await rename(from, to);
-  await using file = await openUnlessRunning(to);
-  if (file === undefined || !(await file.stat()).isFile()) return await rename(from, to);
-  await file.writeFile(await readFile(from));
-  await file.truncate(stats.size);
-  await setPermissions(to, stats);
-  await file.sync();
-}
-
-/** Nobody can write to a program while it runs, so it may get a new inode. */
-function openUnlessRunning(path: string): Promise<FileHandle | undefined> {
-  return open(path, constants.O_WRONLY | NO_LINK).catch((error: unknown) => {
-    if ((error as NodeJS.ErrnoException).code !== "ETXTBSY") throw error;
-    return undefined;
-  });
-}
-
-function hasSamePermissions(one: Stats, other: Stats | undefined): boolean {
-  return one.mode === other?.mode && one.uid === other.uid && one.gid === other.gid;
-}
-
-async function setPermissions(path: string, { uid, gid, mode }: Stats): Promise<void> {
-  await using file = await open(path, constants.O_RDONLY | NO_LINK);
-  await file.chown(uid, gid);
-  await file.chmod(mode & PERMISSION_BITS);
 }

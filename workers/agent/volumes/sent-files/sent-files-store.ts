@@ -1,5 +1,5 @@
-// Tells whether a task has written to the volume of a `./file` or `./folder`, and gives one that has only sent files those
-// of the task that starts. The node decides that just before the start, so it also sees what a task wrote as it stopped.
+// Tells whether a task has written to the volume of a `./file` or `./folder`, and gives the volume the files of the task
+// that starts. The node merges them just before the start, so it also sees what a task wrote as it stopped.
 
 import { QueuesByKey } from "#core/base/queues-by-key.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";

@@ -12,7 +12,7 @@ import { fingerprintData } from "../store/previous-data.ts";
 import { exportArchive, importArchive } from "./archives.ts";
 import { checkMoveSource, checkMoveTarget } from "./check-move.ts";
 import { checkOldData } from "./check-old-data.ts";
-import { listFiles } from "./list-files.ts";
+import { listFiles, listPaths } from "./list-files.ts";
 import { describeCopy, prepareCopy } from "./prepare-copy.ts";
 import { receiveFiles, sendFiles } from "./rsync.ts";
 
@@ -41,6 +41,7 @@ export const TRANSFER_OPERATIONS: { readonly [Name in keyof TransferOperations]:
   fingerprintData: (context, { volume }) => fingerprintData(context, volume),
   checkOldData,
   listFiles,
+  listPaths,
   pauseUsers: pauseContainers,
   resumeUsers: resumeContainers,
 };
