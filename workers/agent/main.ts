@@ -204,9 +204,9 @@ async function serve(paths: AgentPaths): Promise<number> {
   void endLeftoverPauses();
   const systemd = createSdNotify(process.env["NOTIFY_SOCKET"]);
   const volumes = new DockerVolumes(paths.engineSocket, isFrozen);
-  const stores = createVolumeStores(volumes, config);
+  const stores = createVolumeStores(volumes, config, () => components.folders);
   const logArchive = createLogArchive(paths);
-  const components = await createComponents(paths, config, stores, logArchive);
+  const components: AgentComponents = await createComponents(paths, config, stores, logArchive);
   const { core, facts, reporter, imagePruner, engine, ingress, images, folders } = components;
   void removeLeftoverCopies(paths.stateDir, core.log);
   const groupId = groupIdOf("davit");
@@ -275,13 +275,17 @@ type VolumeStores = {
   readonly dataWatch: DataWatch;
 };
 
-function createVolumeStores(volumes: DockerVolumes, { clusterId }: NodeConfig): VolumeStores {
+function createVolumeStores(
+  volumes: DockerVolumes,
+  { clusterId }: NodeConfig,
+  folders: () => NodeFolders,
+): VolumeStores {
   const clock = createSystemClock();
   const random = createSystemRandom();
   const newId = (): string => idFromBytes(random.bytes(ID_BYTES));
   return {
     volumeStore: new VolumeStore({ volumes, disk: createVolumeDisk(), clock, clusterId, newId }),
-    sentFiles: new SentFilesStore(volumes, clock),
+    sentFiles: new SentFilesStore(volumes, clock, folders),
     dataWatch: new DataWatch(volumes, clock),
   };
 }

@@ -360,7 +360,11 @@ export const exportVolume = endpoint("GET /v1/volumes/{ref}/data", {
   sends: "tar",
 });
 
-const listedFilesSchema = z.array(z.object({ path: text, content: text }));
+const flag = optional(z.literal(true));
+/** `isTracked`: Git tracked the file when it was deployed. `isFound`: a node had it before. */
+const listedFilesSchema = z.array(
+  z.object({ path: text, content: text, isSqlite: flag, isTracked: flag, isFound: flag }),
+);
 
 export const listVolumeFiles = endpoint("GET /v1/volumes/{ref}/listing", {
   summary:
@@ -392,16 +396,10 @@ export const listVolumePaths = endpoint("POST /v1/volumes/{ref}/listing", {
   answer: z.object({ files: listedFilesSchema }),
 });
 
-const flag = optional(z.literal(true));
-
 export const listSentFiles = endpoint("GET /v1/volumes/{ref}/sent-files", {
   summary: "The hashes of the local files that are deployed for a volume, and of their earlier versions",
   access: "deploy",
-  answer: z.object({
-    /** `isTracked`: Git tracked the file. `isFound`: a node had it before it was deployed. */
-    files: z.array(z.object({ path: text, content: text, isSqlite: flag, isTracked: flag, isFound: flag })),
-    earlier: listedFilesSchema,
-  }),
+  answer: z.object({ files: listedFilesSchema, earlier: listedFilesSchema }),
 });
 
 const localPathsSchema = z.object({

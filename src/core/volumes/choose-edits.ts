@@ -80,7 +80,10 @@ export function chooseEdits(folder: LocalFolder, listings: readonly (readonly Li
   const sorted = sortChanges(folder);
   const isInWrittenDirectory = listings.map((stored) => findWrittenDirectories(folder, stored));
   const isLocalData = (path: string): boolean =>
-    !before.has(path) && !tracked.has(path) && isInWrittenDirectory.some((isWritten) => isWritten(path));
+    !before.has(path) &&
+    !tracked.has(path) &&
+    !hasFileAbove(path, before) &&
+    isInWrittenDirectory.some((isWritten) => isWritten(path));
   const offered = [...sorted.candidates].filter((path) => !isLocalData(path));
   const replaceable = [...previousFilesOf(offered, before), ...deployed.earlier].filter(withPathIn(offered));
   const conflicts = new Set(
@@ -103,7 +106,7 @@ export function chooseEdits(folder: LocalFolder, listings: readonly (readonly Li
         .map((path): LeftOut => ({ path, reason: "writtenDirectory" })),
       ...[...conflicts].filter(isIgnored).map((path): LeftOut => ({ path, reason: "changedOnNode" })),
     ],
-    ...describeEdit(folder, [...changed, ...gone], (path) => nodes.some((now) => now.has(path))),
+    ...describeEdit(folder, [...changed, ...gone], nodes),
   };
 }
 
@@ -126,7 +129,7 @@ export function chooseReplacement(folder: LocalFolder): ChosenEdits {
     changes: changed.map((path) => ({ path, content: here.get(path) ?? ABSENT })),
     conflicts: [],
     leftOut: paths.filter(isKept).map((path) => ({ path, reason: "untrackedRemoval" })),
-    ...describeEdit(folder, changed, () => false),
+    ...describeEdit(folder, changed, []),
   };
 }
 
@@ -173,8 +176,8 @@ function findWrittenDirectories(
     .flatMap(({ path, isTracked }) => (isTracked ? ["", ...parentsOf(path)] : parentOf(path)));
   const withMadeDirectories = new Set(made.map(parentOf)).difference(new Set(withCode));
   return (path) => {
-    const nearest = parentsOf(path).findLast((parent) => now.has(parent)) ?? "";
-    return isFile(now.get(nearest)) || (nearest === parentOf(path) ? written : withMadeDirectories).has(nearest);
+    const nearest = parentsOf(path).findLast((parent) => now.get(parent) === DIRECTORY) ?? "";
+    return (nearest === parentOf(path) ? written : withMadeDirectories).has(nearest);
   };
 }
 
@@ -182,9 +185,9 @@ function findWrittenDirectories(
 function describeEdit(
   { local, deployed }: LocalFolder,
   changed: readonly string[],
-  isOnNode: (path: string) => boolean,
+  nodes: readonly ReadonlyMap<string, string>[],
 ): Pick<ChosenEdits, "sent" | "notes"> {
-  const [before, here, isChanged] = [contentsByPath(deployed.files), contentsByPath(local), new Set(changed)];
+  const [before, isChanged] = [contentsByPath(deployed.files), new Set(changed)];
   const same = local.filter(({ path, content }) => isChanged.has(path) || before.get(path) === content);
   const sent = new Set(same.flatMap(({ path }) => [...parentsOf(path), path]));
   const filled = new Set(local.map(({ path }) => parentOf(path)));
@@ -196,19 +199,22 @@ function describeEdit(
       parentsOf(path).every((one) => sent.has(one))
     )
       sent.add(path);
-  const rest = deployed.files.filter(
-    ({ path }) => !sent.has(path) && !isChanged.has(path) && !hasFileAbove(path, here, sent),
-  );
+  const rest = deployed.files.filter(({ path }) => !sent.has(path) && !isChanged.has(path));
   const emptied = new Set(changed.flatMap(parentsOf)).difference(
     new Set(rest.flatMap(({ path, content }) => (isFile(content) ? parentsOf(path) : []))),
   );
+  const here = contentsByPath(local);
+  const isIn = (contents: ReadonlyMap<string, string>, path: string): boolean =>
+    contents.has(path) && isFile(contents.get(path)) === isFile(here.get(path));
   const wasFound = new Set(deployed.files.flatMap(({ path, isFound }) => (isFound ? path : [])));
   const earlier = [...previousFilesOf(changed, before), ...deployed.earlier];
   return {
     sent,
     notes: {
       kept: rest.filter(({ path }) => !emptied.has(path)),
-      found: [...sent].filter((path) => wasFound.has(path) || (!before.has(path) && isOnNode(path))),
+      found: [...sent].filter(
+        (path) => wasFound.has(path) || (!isIn(before, path) && nodes.some((now) => isIn(now, path))),
+      ),
       earlier: [...new Map(earlier.map((file) => [`${file.content} ${file.path}`, file])).values()].slice(
         0,
         Math.max(changed.length, MAX_STORED_FOLDER_ENTRIES),
@@ -217,8 +223,8 @@ function describeEdit(
   };
 }
 
-function hasFileAbove(path: string, contents: ReadonlyMap<string, string>, among?: ReadonlySet<string>): boolean {
-  return parentsOf(path).some((parent) => isFile(contents.get(parent)) && among?.has(parent) !== false);
+function hasFileAbove(path: string, contents: ReadonlyMap<string, string>): boolean {
+  return parentsOf(path).some((parent) => isFile(contents.get(parent)));
 }
 
 /** Directories do not count. */

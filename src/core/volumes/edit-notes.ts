@@ -43,8 +43,10 @@ function isInside(path: string): boolean {
   return !path.includes("\0") && path.split("/").every((name) => !["", ".", ".."].includes(name));
 }
 
-/** `sent` lists the files that came with the notes. */
-export function deployedFilesOf(sent: readonly DeployedFile[], notes: EditNotes | undefined): DeployedFiles {
+/** `files` are those that came with the notes. Files for a volume without writes come without notes. */
+export type SentListing = { readonly files: readonly DeployedFile[]; readonly notes: EditNotes | undefined };
+
+export function deployedFilesOf({ files: sent, notes }: SentListing): DeployedFiles {
   const found = new Set(notes?.found);
   const files = sent.map((file): DeployedFile => (found.has(file.path) ? { ...file, isFound: true } : file));
   return { files: [...files, ...(notes?.kept ?? [])], earlier: notes?.earlier ?? [] };

@@ -60,7 +60,8 @@ function deploy(version: string): Promise<string> {
   ]);
   shop.write("compose.yaml", { services: Object.fromEntries(services) as object, volumes: { named: {} } });
   for (const path of ["folder/file", "file", "unwritten/file"]) shop.write(path, version);
-  return shop.must("davit deploy");
+  // Tasks have written to two of these files by the second deployment.
+  return shop.must("davit deploy --yes");
 }
 
 async function prepareHost(node: string): Promise<void> {

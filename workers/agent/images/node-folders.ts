@@ -8,6 +8,7 @@ import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
 import { type ImageBlob, shortReference } from "#core/model/services/image.ts";
 import type { OfferBlobsResponse } from "#core/protocol/image-calls.ts";
+import type { SentListing } from "#core/volumes/edit-notes.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import type { Clock } from "#ports/clock.ts";
 import { writeDurably } from "../os/disk.ts";
@@ -93,11 +94,18 @@ export class NodeFolders {
   }
 
   /** No container has used the volume yet, so any file in it is from an interrupted call. */
-  fillVolume(reference: string, path: string): Promise<void> {
+  fillVolume(reference: string, path: string, only?: ReadonlySet<string>): Promise<void> {
     return this.#queue.run(async () => {
       const { unpackFolder } = await import("./unpack-folder.ts");
       for (const name of await readdir(path)) await rm(join(path, name), { recursive: true });
-      await unpackFolder(path, this.#records.get(reference)?.layers ?? [], await this.#openStore(), true);
+      await unpackFolder(path, this.#records.get(reference)?.layers ?? [], await this.#openStore(), true, only);
+    });
+  }
+
+  listFiles(reference: string): Promise<SentListing> {
+    return this.#queue.run(async () => {
+      const { listStoredFolder } = await import("#images/list-folder.ts");
+      return await listStoredFolder(this.#records.get(reference)?.layers ?? [], await this.#openStore());
     });
   }
 

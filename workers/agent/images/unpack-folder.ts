@@ -4,11 +4,10 @@
 
 import { chmod, chown, mkdir, open, symlink } from "node:fs/promises";
 import { join } from "node:path";
-import { DavitError } from "#core/base/errors.ts";
 import type { ImageBlob } from "#core/model/services/image.ts";
 import { FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
-import { decodeIndex, MAX_INDEX_BYTES } from "#core/model/volumes/stored-folder.ts";
 import type { BlobStore } from "#images/blob-store.ts";
+import { readIndex } from "#images/list-folder.ts";
 import { forEachConcurrently } from "#images/streams.ts";
 import { syncDirectory } from "../os/write-folder.ts";
 
@@ -17,7 +16,8 @@ const FILES_AT_ONCE = 16;
 const DIRECTORY_MODE = 0o755;
 
 /**
- * `root` must be missing or empty. Without `keepsOwners`, everything belongs to root.
+ * `root` must be missing or empty. Without `keepsOwners`, everything belongs to root. `only` selects
+ * paths, with their directories.
  * All files are synced to disk when this resolves. Throws `storage_failed` for a damaged layer.
  */
 export async function unpackFolder(
@@ -25,11 +25,9 @@ export async function unpackFolder(
   layers: readonly ImageBlob[],
   store: BlobStore,
   keepsOwners = false,
+  only?: ReadonlySet<string>,
 ): Promise<void> {
-  const [index] = layers;
-  if (index === undefined || index.sizeBytes > MAX_INDEX_BYTES)
-    throw new DavitError("invalid_input", "the folder's index is missing or too large");
-  const entries = decodeIndex(Buffer.concat(await Array.fromAsync(store.read(index))), layers);
+  const entries = (await readIndex(layers, store)).filter(({ path }) => only?.has(path) !== false);
   for (const layer of layers) await store.verify(layer);
   const subfolders = entries.filter(({ kind, path }) => kind === "directory" && path !== FOLDER_ROOT);
   const directories = [root, ...subfolders.map(({ path }) => join(root, path))];
@@ -40,7 +38,8 @@ export async function unpackFolder(
   const files = entries.filter((entry) => entry.kind === "file");
   await forEachConcurrently(files, FILES_AT_ONCE, async ({ path, mode, layer, offset, sizeBytes }) => {
     await using file = await open(join(root, path), "wx");
-    for await (const chunk of store.readPart(layers[layer] ?? index, offset, offset + sizeBytes))
+    const blob = layers[layer];
+    for await (const chunk of blob === undefined ? [] : store.readPart(blob, offset, offset + sizeBytes))
       await file.appendFile(chunk);
     await file.chmod(mode);
     await file.sync();

@@ -74,7 +74,7 @@ function listingHandlers(deps: ApiDependencies): Pick<Handlers<typeof contract>,
       if (query.node === undefined)
         return { ...sent, ...optionalField("hasWrites", takesEdits ? reportedWrites(world.state, volume) : undefined) };
       const sentFiles = backend.dryRun((state, { hashBytes }) =>
-        unchanged(lastSent && listSentFiles(state, lastSent, hashBytes)),
+        unchanged(lastSent && listSentFiles(state, lastSent, hashBytes)?.files),
       );
       const { node } = resolveDataSource(world.state, { ref, node: query.node, worldOf: () => world });
       return await nodeStreamLimits.during(actor, node, async () => ({
@@ -91,7 +91,7 @@ function listingHandlers(deps: ApiDependencies): Pick<Handlers<typeof contract>,
       return { files: await nodeStreamLimits.during(actor, node, () => backend.listFiles(node.id, volume, paths)) };
     },
     "GET /v1/volumes/{ref}/sent-files": ({ params: { ref }, actor }) =>
-      readDeployedFiles(backend.world().state, backend.blobs, exportableVolume(deps, actor, ref)),
+      readDeployedFiles(backend, exportableVolume(deps, actor, ref)),
   };
 }
 

@@ -55,7 +55,7 @@ export type LocalEntry = (LocalFile | DirectoryOrLink) & { readonly source?: str
 
 /** `layer` is an index into the image's layers. */
 type FileLocation = { readonly layer: number; readonly offset: number; readonly sizeBytes: number };
-type IndexEntry = FileEntry<FileLocation> | DirectoryOrLink;
+export type IndexEntry = FileEntry<FileLocation> | DirectoryOrLink;
 
 export type PackedFolder = {
   /** The folder's name in messages. */

@@ -2,51 +2,56 @@
 // files that differ change. No path is followed through a link, which a container can create at any time.
 
 import { constants, type Stats } from "node:fs";
-import { type FileHandle, lchown, mkdir, open, readFile, rename, rmdir, stat, unlink } from "node:fs/promises";
-import { basename, dirname, join } from "node:path";
+import { type FileHandle, link, mkdir, open, readFile, rename, rmdir, stat, unlink } from "node:fs/promises";
+import { basename, dirname } from "node:path";
 import { DIRECTORY, type ListedFile } from "#core/volumes/folder-changes.ts";
 import { contentsByPath, isFile, type MergeSteps, parentOf, parentsOf } from "#core/volumes/merge-files.ts";
 import { syncDirectory } from "../../os/write-folder.ts";
 import type { FolderFile } from "../transfer/list-files.ts";
+import type { SourceFile } from "./saved-files.ts";
 
 const NO_LINK = constants.O_NOFOLLOW | constants.O_NONBLOCK;
 const PERMISSION_BITS = 0o777;
+const EXECUTE_BITS = 0o111;
 const OWNER_EXECUTES = 0o100;
 
 type Permissions = Pick<Stats, "uid" | "gid" | "mode">;
 
 export type FileChanges = {
   readonly root: string;
-  readonly staging: string;
-  readonly staged: readonly FolderFile[];
+  readonly sources: readonly SourceFile[];
   readonly stored: readonly FolderFile[];
   readonly wanted: readonly ListedFile[];
   readonly steps: MergeSteps;
+  /** Where to save the present files of some paths. */
+  readonly saveTo: ReadonlyMap<string, string>;
   readonly mountPoints: readonly string[];
   /** Tasks may have changed owners and modes then, and still need them. */
   readonly isWritten: boolean;
 };
 
 export async function changeFiles(changes: FileChanges): Promise<void> {
-  const { root, staging, steps, mountPoints, isWritten } = changes;
-  const [staged, stored] = [statsByPath(changes.staged), statsByPath(changes.stored)];
-  const owners = new Map<string, Permissions>([...stored, ["", await stat(root)]]);
+  const { root, steps, saveTo, mountPoints, isWritten } = changes;
+  const [sources, stored] = [new Map(changes.sources.map((file) => [file.path, file])), statsByPath(changes.stored)];
+  const folders = new Map<string, Permissions>([...stored, ["", await stat(root)]]);
+  // A link that is there already comes from an interrupted merge.
+  for (const [path, to] of saveTo) await atPath(root, path, (from) => link(from, to)).catch(() => undefined);
   for (const path of steps.remove) await atPath(root, path, unlink);
   const emptied = foldersToRemove(changes);
   for (const path of emptied) await atPath(root, path, removeIfEmpty);
   for (const path of steps.put) {
-    const [stats, before, from] = [staged.get(path), stored.get(path), join(staging, path)];
-    if (stats === undefined) continue;
-    const permissions = isWritten ? adapted(stats, before, owners.get(parentOf(path))) : stats;
-    owners.set(path, permissions);
-    if (stats.isSymbolicLink()) await lchown(from, permissions.uid, permissions.gid);
-    else if (isWritten && stats.isFile()) await setPermissions(from, permissions);
-    // A container that mounts this file itself would keep the old one, and write to that.
-    const isMounted = mountPoints.includes(path) && stats.isFile() && before?.isFile() === true;
-    await atPath(root, path, async (to) => {
-      if (stats.isDirectory()) await mkdir(to).then(() => setPermissions(to, permissions));
-      else if (!isMounted || !(await overwrite(from, to, permissions))) await rename(from, to);
-    });
+    const [source, before, folder] = [sources.get(path), stored.get(path), folders.get(parentOf(path))];
+    // Only a directory can lack a source.
+    const sent = source?.stats ?? folder ?? (await stat(root));
+    const permissions = isWritten ? adapted(sent, source?.stats.isFile() ? before : undefined, folder) : sent;
+    if (source === undefined || source.stats.isDirectory()) {
+      folders.set(path, permissions);
+      await atPath(root, path, (to) => mkdir(to).then(() => setPermissions(to, permissions)));
+    } else {
+      // A container that mounts this file itself would keep the old one, and write to that.
+      const isMounted = mountPoints.includes(path) && before?.isFile() === true;
+      await atPath(root, path, (to) => putFile(source, to, permissions, isMounted));
+    }
   }
   const changed = new Set([...steps.remove, ...emptied, ...steps.put].map(dirname)).difference(new Set(emptied));
   for (const folder of changed) await atPath(root, `${folder}/.`, syncDirectory);
@@ -69,10 +74,21 @@ export async function copyPermissions(
 }
 
 /** A changed file keeps its owner and mode, but may become a program. A new one gets its folder's owner. */
-function adapted(stats: Stats, before: Stats | undefined, folder: Permissions = stats): Permissions {
-  if (before?.isFile() !== true || !stats.isFile()) return { uid: folder.uid, gid: folder.gid, mode: stats.mode };
-  const becomesProgram = (stats.mode & OWNER_EXECUTES) !== 0;
-  return { uid: before.uid, gid: before.gid, mode: becomesProgram ? before.mode | (stats.mode & 0o111) : before.mode };
+function adapted({ mode }: Permissions, before: Stats | undefined, folder: Permissions | undefined): Permissions {
+  if (before?.isFile() !== true) return { uid: folder?.uid ?? 0, gid: folder?.gid ?? 0, mode };
+  const executeBits = (mode & ~before.mode & OWNER_EXECUTES) === 0 ? 0 : mode & EXECUTE_BITS;
+  return { uid: before.uid, gid: before.gid, mode: before.mode | executeBits };
+}
+
+async function putFile(
+  { location, stats }: SourceFile,
+  to: string,
+  permissions: Permissions,
+  keepsInode: boolean,
+): Promise<void> {
+  if (stats.isFile() && keepsInode && (await overwrite(location, to, permissions))) return;
+  if (stats.isFile()) await setPermissions(location, permissions);
+  await rename(location, to);
 }
 
 function statsByPath(files: readonly FolderFile[]): ReadonlyMap<string, Stats> {

@@ -12,8 +12,8 @@ export type Journal = {
   /** The journal ends when the data folder's inode changes, or the volume's first files do. */
   readonly subject: string;
   readonly digest?: string;
-  /** davit 0.6.0 recorded only their digest. */
-  readonly files?: readonly DeployedFile[];
+  /** davit 0.6.0 recorded only their digest. `isKept`: a version has this file without its content. */
+  readonly files?: readonly (DeployedFile & { readonly isKept?: boolean })[];
   /** The paths that are being changed. */
   readonly paths: readonly string[];
   /** What the volume had at these paths. */

@@ -3,10 +3,11 @@
 import { createHash } from "node:crypto";
 import type { CopyContent, KnownFiles } from "#core/model/volumes/sent-files.ts";
 import { MAX_STORED_FOLDER_ENTRIES } from "#core/model/volumes/stored-folder.ts";
+import { NOTES_FILE } from "#core/volumes/edit-notes.ts";
 import { DIRECTORY, findSentDigest, hasOnlyPlaceholders, type ListedFile } from "#core/volumes/folder-changes.ts";
 import { isMountStub } from "#core/volumes/merge-files.ts";
 import { walk } from "../base/walk.ts";
-import { type FolderFile, listFolder } from "../transfer/list-files.ts";
+import { type FolderFile, listFolder, textPathOf } from "../transfer/list-files.ts";
 import { type Journal, readJournal, saveJournal } from "./journal.ts";
 
 /** File times are coarse, so a file that has changed this recently may change again without a new time. */
@@ -29,8 +30,21 @@ export async function readVolume(path: string, known: KnownFiles): Promise<Volum
   return { files, journal, digest: findSentDigest(earlier, { ...known, digests }, sha256) };
 }
 
+/** Finds the most common write without reading a file. Returns false if the journal does not list the sent files. */
+export async function hasNewFile(
+  root: string,
+  { files, paths }: Journal,
+  { mountPoints }: KnownFiles,
+): Promise<boolean> {
+  if (files === undefined) return false;
+  const known = new Set([...files.map(({ path }) => path), ...paths, ...mountPoints, NOTES_FILE]);
+  for await (const entry of walk(root)) if (!entry.stats.isDirectory() && !known.has(textPathOf(entry))) return true;
+  return false;
+}
+
 /** Returns undefined for a folder that is only there to be written to. */
 export async function readContent(path: string, known: KnownFiles): Promise<CopyContent | undefined> {
+  if (await hasNewFile(path, await readJournal(path, known), known)) return "written";
   const { files, journal, digest } = await readVolume(path, known);
   if (digest === undefined) return "written";
   // The first edit needs these files, because a task may write as it stops for that edit. A full disk must not matter.
@@ -41,9 +55,13 @@ export async function readContent(path: string, known: KnownFiles): Promise<Copy
 
 /** Returns the files of a volume without writes as deployed ones. */
 export function withoutStubs(files: readonly FolderFile[], { mountPoints }: KnownFiles): readonly ListedFile[] {
-  return files
-    .filter(({ path, content }) => content === DIRECTORY || !isMountStub(path, content, mountPoints))
-    .map(({ stats: _stats, ...file }) => file);
+  return withoutStats(
+    files.filter(({ path, content }) => content === DIRECTORY || !isMountStub(path, content, mountPoints)),
+  );
+}
+
+export function withoutStats(files: readonly FolderFile[]): readonly ListedFile[] {
+  return files.map(({ stats: _stats, ...file }) => file);
 }
 
 /** Returns a value that changes with any file, or undefined if that is not certain. */

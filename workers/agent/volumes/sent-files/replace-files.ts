@@ -4,7 +4,14 @@
 import { lstat, mkdir, readFile, rm, stat, unlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { WantedFiles } from "#core/model/volumes/sent-files.ts";
-import { decodeNotes, deployedFilesOf, type EditNotes, MAX_NOTES_BYTES, NOTES_FILE } from "#core/volumes/edit-notes.ts";
+import {
+  decodeNotes,
+  deployedFilesOf,
+  type EditNotes,
+  MAX_NOTES_BYTES,
+  NOTES_FILE,
+  type SentListing,
+} from "#core/volumes/edit-notes.ts";
 import type { ListedFile } from "#core/volumes/folder-changes.ts";
 import {
   ABSENT,
@@ -13,19 +20,24 @@ import {
   type DeployedFiles,
   isFile,
   mergeFiles,
+  parentsOf,
   replaceableFiles,
 } from "#core/volumes/merge-files.ts";
 import { ifExists } from "#disk/read-file.ts";
 import { type FolderFile, listAround, listFolder } from "../transfer/list-files.ts";
 import { changeFiles, copyPermissions } from "./change-files.ts";
 import { type Journal, readJournal, saveJournal } from "./journal.ts";
-import { readVolume, withoutStubs } from "./read-volume.ts";
+import { hasNewFile, readVolume, withoutStats, withoutStubs } from "./read-volume.ts";
+import { deleteSavedFilesExcept, findSavedFiles, placesFor } from "./saved-files.ts";
+
+/** `unpack` writes at least these paths, or else all, to the staging folder. */
+export type NewFiles = SentListing & { readonly unpack: (only?: ReadonlySet<string>) => Promise<void> };
 
 /** The new files are complete before the first old one goes. */
 export async function replaceSentFiles(
   root: string,
   wanted: WantedFiles,
-  writeFiles: (path: string) => Promise<void>,
+  open: (staging: string) => Promise<NewFiles>,
 ): Promise<void> {
   const journal = await readJournal(root, wanted);
   const isInterrupted = journal.paths.length > 0;
@@ -36,8 +48,7 @@ export async function replaceSentFiles(
   try {
     await rm(staging, { recursive: true, force: true });
     await mkdir(staging);
-    await writeFiles(staging);
-    await moveIn(staging, root, wanted, journal);
+    await moveIn({ staging, root, wanted, journal }, await open(staging));
   } catch (error) {
     // A full disk must not keep a task from starting with the right files.
     if (!isCurrent) throw error;
@@ -55,42 +66,49 @@ async function hasExactly(root: string, wanted: WantedFiles, journal: Journal): 
   return true;
 }
 
-async function moveIn(staging: string, root: string, wanted: WantedFiles, journal: Journal): Promise<void> {
-  const { mountPoints } = wanted;
-  const [notes, staged] = [await readNotes(staging), await Array.fromAsync(listFolder(staging))];
-  const next = deployedFilesOf(
-    staged.map(({ stats: _stats, ...file }) => file),
-    notes,
-  );
+export async function unpackedAtOnce(staging: string, write: () => Promise<void>): Promise<NewFiles> {
+  await write();
+  const files = withoutStats(await Array.fromAsync(listFolder(staging)));
+  return { files, notes: await readNotes(staging), unpack: () => Promise.resolve() };
+}
+
+type Place = {
+  readonly staging: string;
+  readonly root: string;
+  readonly wanted: WantedFiles;
+  readonly journal: Journal;
+};
+
+async function moveIn({ staging, root, wanted, journal }: Place, sent: NewFiles): Promise<void> {
+  const { mountPoints, digest } = wanted;
+  const { notes } = sent;
+  const next = deployedFilesOf(sent);
+  const saved = await findSavedFiles(root, notes?.kept ?? []);
+  const amongWrites = replaceableAmongWrites(journal, next, [...sent.files, ...saved], notes);
+  const isWritten = notes !== undefined || (await hasNewFile(root, journal, wanted));
+  await sent.unpack(isWritten ? new Set(amongWrites.flatMap(({ path }) => [...parentsOf(path), path])) : undefined);
+  const staged = await Array.fromAsync(listFolder(staging));
+  const sources = [...staged.map((file) => ({ ...file, location: join(staging, file.path) })), ...saved];
   // Only now, because another task may have written while the new files were unpacked.
-  const unwritten = notes === undefined ? await filesIfUnwritten(root, wanted) : undefined;
-  const replaceable = unwritten
-    ? replaceableFiles(withoutStubs(unwritten, wanted), next)
-    : replaceableAmongWrites(journal, next, staged, notes);
-  const stored =
-    unwritten ??
-    (await Array.fromAsync(
-      listAround(
-        root,
-        replaceable.map(({ path }) => path),
-      ),
-    ));
-  const steps = mergeFiles({
-    replaceable: [...replaceable, ...torn(journal, stored, wanted)],
-    wanted: next.files,
-    stored,
-    mountPoints,
-  });
-  await saveJournal(root, withPaths(journal, [...steps.remove, ...steps.put], stored, next.files));
-  await changeFiles({ root, staging, staged, stored, steps, mountPoints, wanted: next.files, isWritten: !unwritten });
+  const unwritten = isWritten ? undefined : await filesIfUnwritten(root, wanted);
+  const known = unwritten ? replaceableFiles(withoutStubs(unwritten, wanted), next) : amongWrites;
+  const paths = known.map(({ path }) => path);
+  const stored = unwritten ?? (await Array.fromAsync(listAround(root, paths)));
+  const replaceable = [...known, ...tornFiles(journal, stored, wanted)];
+  const steps = mergeFiles({ replaceable, wanted: next.files, stored, mountPoints });
+  const changed = new Set([...steps.remove, ...steps.put]);
+  const lastKept = (journal.files ?? []).filter(({ isKept }) => isKept);
+  const saveTo = await placesFor(
+    root,
+    lastKept.filter(({ path }) => changed.has(path)),
+  );
+  await saveJournal(root, withPaths(journal, changed, stored, next.files));
+  await changeFiles({ root, sources, stored, steps, saveTo, mountPoints, wanted: next.files, isWritten: !unwritten });
   if (unwritten) await copyPermissions(root, staged, unwritten, wanted.isFile ? undefined : await stat(staging));
-  await saveJournal(root, {
-    subject: journal.subject,
-    digest: wanted.digest,
-    files: next.files,
-    paths: [],
-    before: [],
-  });
+  const kept = contentsByPath([...lastKept, ...(notes?.kept ?? [])]);
+  const files = next.files.map((file) => (kept.get(file.path) === file.content ? { ...file, isKept: true } : file));
+  await saveJournal(root, { subject: journal.subject, digest, files, paths: [], before: [] });
+  await deleteSavedFilesExcept(root, next.earlier);
 }
 
 async function readNotes(staging: string): Promise<EditNotes | undefined> {
@@ -107,33 +125,37 @@ async function filesIfUnwritten(root: string, wanted: WantedFiles): Promise<read
 function replaceableAmongWrites(
   { files: last, paths, before, after = [] }: Journal,
   next: DeployedFiles,
-  staged: readonly ListedFile[],
+  sources: readonly ListedFile[],
   notes: EditNotes | undefined,
 ): readonly ListedFile[] {
-  const [contents, available] = [contentsByPath(next.files), contentsByPath(staged)];
+  const [contents, available] = [contentsByPath(next.files), contentsByPath(sources)];
   // Files without notes were meant for a volume without writes, so they may have a database.
-  const databases = notes === undefined ? databasePathsIn(staged).union(databasePathsIn(last ?? [])) : new Set();
+  const databases = notes === undefined ? databasePathsIn(sources).union(databasePathsIn(last ?? [])) : new Set();
   const halfway = paths.map((path) => ({ path, content: ABSENT }));
   return [...replaceableFiles(last, next), ...before, ...halfway, ...after].filter(
-    ({ path }) => !databases.has(path) && (available.has(path) || !contents.has(path)),
+    ({ path }) => !databases.has(path) && (available.has(path) || !isFile(contents.get(path))),
   );
 }
 
 /** A mounted file is written in place, so an interruption can leave a mix of two versions there. */
-function torn({ paths }: Journal, stored: readonly ListedFile[], { mountPoints }: WantedFiles): readonly ListedFile[] {
+function tornFiles(
+  { paths }: Journal,
+  stored: readonly ListedFile[],
+  { mountPoints }: WantedFiles,
+): readonly ListedFile[] {
   return stored.filter(({ path, content }) => mountPoints.includes(path) && paths.includes(path) && isFile(content));
 }
 
 function withPaths(
   journal: Journal,
-  paths: readonly string[],
+  paths: ReadonlySet<string>,
   stored: readonly ListedFile[],
   wanted: readonly ListedFile[],
 ): Journal {
-  const [all, added] = [new Set(paths), new Set(paths).difference(new Set(journal.paths))];
+  const added = paths.difference(new Set(journal.paths));
   const among = (files: readonly ListedFile[], chosen: ReadonlySet<string>): readonly ListedFile[] =>
     files.filter(({ path }) => chosen.has(path)).map(({ path, content }) => ({ path, content }));
-  const after = [...(journal.after ?? []), ...among(wanted, all)];
+  const after = [...(journal.after ?? []), ...among(wanted, paths)];
   return {
     ...journal,
     paths: [...journal.paths, ...added],

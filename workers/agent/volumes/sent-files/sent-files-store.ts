@@ -5,20 +5,29 @@ import { QueuesByKey } from "#core/base/queues-by-key.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
 import type { CheckFilesRequest, CheckFilesResponse } from "#core/protocol/volume-store-calls.ts";
+import type { SentListing } from "#core/volumes/edit-notes.ts";
 import type { Clock } from "#ports/clock.ts";
 import { type EngineVolumes, isInDockerFolder } from "#ports/engine-volumes.ts";
 
 /** Writes the files that the assignment names to an empty directory. */
 export type WriteFiles = (volume: VolumeAssignment, path: string) => Promise<void>;
 
+/** Lets a merge unpack only those files of a large folder that it needs. */
+type StoredFolders = {
+  readonly listFiles: (reference: string) => Promise<SentListing>;
+  readonly fillVolume: (reference: string, path: string, only?: ReadonlySet<string>) => Promise<void>;
+};
+
 export class SentFilesStore {
   readonly #volumes: Pick<EngineVolumes, "inspect">;
   readonly #clock: Pick<Clock, "nowMs">;
+  readonly #folders: (() => StoredFolders) | undefined;
   readonly #queues = new QueuesByKey(() => new SerialQueue());
   /** The fingerprint that each volume had when it last had sent files. While that stays, no file is read again. */
   readonly #fingerprints = new Map<string, string>();
 
-  constructor(volumes: Pick<EngineVolumes, "inspect">, clock: Pick<Clock, "nowMs">) {
+  constructor(volumes: Pick<EngineVolumes, "inspect">, clock: Pick<Clock, "nowMs">, folders?: () => StoredFolders) {
+    this.#folders = folders;
     this.#volumes = volumes;
     this.#clock = clock;
   }
@@ -42,12 +51,18 @@ export class SentFilesStore {
   /** Call it before a task's container starts. */
   async putInPlace(volumes: readonly VolumeAssignment[], writeFiles: WriteFiles): Promise<void> {
     for (const volume of volumes) {
-      const { name, wantedFiles } = volume;
+      const { name, wantedFiles, image } = volume;
       if (wantedFiles === undefined) continue;
       await this.#queues.run(name, async () => {
         const path = await this.#pathOf(name);
-        const { replaceSentFiles } = await import("./replace-files.ts");
-        if (path !== undefined) await replaceSentFiles(path, wantedFiles, (staging) => writeFiles(volume, staging));
+        if (path === undefined) return;
+        const { replaceSentFiles, unpackedAtOnce } = await import("./replace-files.ts");
+        const folders = this.#folders?.();
+        await replaceSentFiles(path, wantedFiles, async (staging) =>
+          image === undefined || folders === undefined
+            ? await unpackedAtOnce(staging, () => writeFiles(volume, staging))
+            : { ...(await folders.listFiles(image)), unpack: (only) => folders.fillVolume(image, staging, only) },
+        );
       });
     }
   }

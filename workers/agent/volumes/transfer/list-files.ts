@@ -66,7 +66,7 @@ export async function* listAround(root: string, paths: readonly string[]): Async
   }
 }
 
-function textPathOf({ path }: WalkedEntry): string {
+export function textPathOf({ path }: WalkedEntry): string {
   return Buffer.from(path, "latin1").toString();
 }
 

@@ -1,0 +1,76 @@
+// Lists the files of a stored folder with the hashes of their contents, without unpacking it.
+
+import { createHash } from "node:crypto";
+import { DavitError } from "#core/base/errors.ts";
+import type { ImageBlob } from "#core/model/services/image.ts";
+import { trackingOf } from "#core/model/volumes/folder-contents.ts";
+import { decodeIndex, type IndexEntry, MAX_INDEX_BYTES } from "#core/model/volumes/stored-folder.ts";
+import {
+  decodeNotes,
+  type EditNotes,
+  MAX_NOTES_BYTES,
+  NOTES_FILE,
+  type SentListing,
+} from "#core/volumes/edit-notes.ts";
+import { fileContent, listEntries, sqliteField } from "#core/volumes/folder-changes.ts";
+import type { DeployedFile } from "#core/volumes/merge-files.ts";
+import type { BlobStore } from "./blob-store.ts";
+
+/** Small files share layers of up to this size, which are read at once. */
+const MAX_LOADED_LAYER_BYTES = 8 * 1_048_576;
+
+type Blobs = Pick<BlobStore, "read" | "readPart">;
+
+/** The first layer is the index. It comes from a user, so it is validated. */
+export async function readIndex(layers: readonly ImageBlob[], store: Blobs): Promise<readonly IndexEntry[]> {
+  const [index] = layers;
+  if (index === undefined || index.sizeBytes > MAX_INDEX_BYTES)
+    throw new DavitError("invalid_input", "the folder's index is missing or too large");
+  return decodeIndex(await join(store.read(index)), layers);
+}
+
+export async function listStoredFolder(layers: readonly ImageBlob[], store: Blobs): Promise<SentListing> {
+  const entries = await readIndex(layers, store);
+  const files: DeployedFile[] = [
+    ...listEntries(
+      entries.filter((entry) => entry.kind !== "file"),
+      sha256,
+    ),
+  ];
+  let notes: EditNotes | undefined;
+  for (const [layer, inLayer] of Map.groupBy(
+    entries.filter((entry) => entry.kind === "file"),
+    (file) => layers[file.layer],
+  )) {
+    if (layer === undefined) continue;
+    const loaded = layer.sizeBytes <= MAX_LOADED_LAYER_BYTES ? await join(store.read(layer)) : undefined;
+    for (const file of inLayer) {
+      const { path, mode, offset, sizeBytes } = file;
+      const end = offset + sizeBytes;
+      const chunks = loaded === undefined ? store.readPart(layer, offset, end) : [loaded.subarray(offset, end)];
+      if (path !== NOTES_FILE) files.push({ path, ...(await describe(mode, chunks)), ...trackingOf(file) });
+      else if (sizeBytes <= MAX_NOTES_BYTES) notes = decodeNotes(await join(chunks));
+    }
+  }
+  return { files, notes };
+}
+
+type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+
+async function describe(mode: number, chunks: Chunks): Promise<Omit<DeployedFile, "path">> {
+  const hash = createHash("sha256");
+  let kind: Pick<DeployedFile, "isSqlite"> | undefined;
+  for await (const chunk of chunks) {
+    kind ??= sqliteField(chunk);
+    hash.update(chunk);
+  }
+  return { content: fileContent(mode, hash.digest("hex")), ...kind };
+}
+
+async function join(chunks: Chunks): Promise<Buffer> {
+  return Buffer.concat(await Array.fromAsync(chunks));
+}
+
+function sha256(bytes: Uint8Array): string {
+  return createHash("sha256").update(bytes).digest("hex");
+}
