@@ -1,17 +1,14 @@
 // Tests on real hosts, with PHP, Python, SQLite and PostgreSQL, that edits arrive in a folder that tasks have written to.
 
 import { Database } from "bun:sqlite";
-import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { pushImages } from "../apps/images.ts";
 import { type Cluster, startCluster } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { ProjectFolder } from "../harness/project-folder.ts";
+import { ALARM, COMMIT, DEPLOY, page, phpSite } from "./php-site.ts";
 
-const COMMIT = "git init -q && git add -A && git -c user.name=Ann -c user.email=ann@shop.test commit -qm edit";
-const DEPLOY = "davit deploy --no-wait-monitor";
-const ALARM = /warning: your changes|danger/;
 const lab = testLab();
 let cluster: Cluster;
 
@@ -21,28 +18,13 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.down());
 
-function page(text: string): string {
-  return `<?php echo '${text};';`;
-}
-
-/** PHP serves /var/www, and does not start with a broken page. */
-function phpSite(name: string, volumes: readonly string[], files: Readonly<Record<string, string>>, more: object = {}) {
-  const site = new ProjectFolder(cluster, name);
-  const command = ["sh", "-c", "php -l index.php && exec php -S 0.0.0.0:8000"];
-  const web = { image: `${lab.registry}/apps:php-1`, command, working_dir: "/var/www", init: true, volumes, ...more };
-  site.write("compose.yaml", { name, services: { web } });
-  for (const [path, text] of Object.entries(files)) site.write(path, text);
-  const inTask = (line: string): Promise<string> => site.must(`davit exec web sh -c '${line}'`);
-  return { site, inTask, files: async () => (await inTask("find . -type f | cut -c3- | sort")).split("\n") };
-}
-
 test.each([
   ["small", 0],
   ["large", 300],
 ])("in a %s folder with a cache, edits arrive, and rollbacks undo them but keep the writes", async (name, count) => {
   const library = Array.from({ length: count }, (_, index) => [`app/lib/${index}.php`, page("lib")] as const);
   const first = { "app/index.php": page("1"), "app/old/page.php": page("old"), ...Object.fromEntries(library) };
-  const { site, inTask, files } = phpSite(name, ["./app:/var/www"], first);
+  const { site, inTask, files } = phpSite(cluster, name, ["./app:/var/www"], first);
   const own = async () => (await files()).filter((path) => !path.startsWith("lib/"));
   await site.must(`${COMMIT} && ${DEPLOY}`);
   await inTask("echo cached > cache");
@@ -65,7 +47,7 @@ test.each([
 
 test("a file that both sides have changed is a danger, and consent keeps the node's version", async () => {
   const first = { "app/index.php": page("1"), "app/settings": "first", "app/theme": "first" };
-  const { site, inTask } = phpSite("both", ["./app:/var/www"], first);
+  const { site, inTask } = phpSite(cluster, "both", ["./app:/var/www"], first);
   const read = () => inTask("php index.php; cat settings theme");
   await site.must(`${COMMIT} && ${DEPLOY}`);
   await inTask("printf task > settings; chown -R 33 .; chmod -R 770 .");
@@ -89,7 +71,7 @@ test("a file that both sides have changed is a danger, and consent keeps the nod
 test("a single file that a task has changed is a danger, unless Git ignores it", async () => {
   const mounts = ["./index.php:/var/www/index.php", "./state:/var/www/state", "./local:/var/www/local"];
   const first = { "index.php": page("1"), state: "first", local: "first", ".gitignore": "local\n" };
-  const { site, inTask } = phpSite("single", mounts, first);
+  const { site, inTask } = phpSite(cluster, "single", mounts, first);
   await site.must(`${COMMIT} && ${DEPLOY}`);
   await inTask("printf task | tee state local");
   site.write("index.php", page("2"));
@@ -105,7 +87,7 @@ test("a single file that a task has changed is a danger, unless Git ignores it",
 
 test("without Git, changes arrive, and the deployment names what does not, with a command that sends it", async () => {
   const first = { "app/index.php": page("1"), "app/old.php": page("old"), "app/lib/a.php": page("a") };
-  const { site, inTask, files } = phpSite("plain", ["./app:/var/www"], first);
+  const { site, inTask, files } = phpSite(cluster, "plain", ["./app:/var/www"], first);
   await site.must(DEPLOY);
   await inTask("touch cache");
   for (const path of ["index", "new", "lib/b", "module/c"]) site.write(`app/${path}.php`, page("2"));
@@ -125,7 +107,10 @@ test.each([
   ["unwritten", "true"],
 ])("a %s PHP project keeps its vendor and uploads when a clone without them deploys it", async (name, write) => {
   const first = { "index.php": page("1"), "gone.php": "", "vendor/a.php": page("a1"), "uploads/seed": "seed" };
-  const { site, inTask, files } = phpSite(name, [".:/var/www"], { ...first, ".gitignore": "/vendor\n/uploads\n" });
+  const { site, inTask, files } = phpSite(cluster, name, [".:/var/www"], {
+    ...first,
+    ".gitignore": "/vendor\n/uploads\n",
+  });
   const clone = `rm -rf ../${name}-ci && git clone -q --depth 1 "file://$PWD" ../${name}-ci && cd ../${name}-ci`;
   const data = async () => (await files()).filter((path) => path.includes("/"));
   await site.must(`${COMMIT} && ${DEPLOY}`);
@@ -147,7 +132,7 @@ test.each([
 
 test("mounted uploads that Git ignores get nothing from a laptop, and lose nothing to a clone", async () => {
   const first = { "app/index.php": page("1"), "uploads/seed": "seed", ".gitignore": "uploads/*\n!.gitkeep\n" };
-  const { site, inTask } = phpSite("own", ["./app:/var/www", "./uploads:/uploads"], {
+  const { site, inTask } = phpSite(cluster, "own", ["./app:/var/www", "./uploads:/uploads"], {
     ...first,
     "uploads/.gitkeep": "",
   });
@@ -191,7 +176,7 @@ test("the developer's own SQLite file and PostgreSQL directory stay at home with
 
 test("a link that a task has put in the place of a directory is not followed", async () => {
   const first = { "app/index.php": page("1"), "app/lib/a.php": page("a"), "app/lib/gone.php": page("gone") };
-  const { site, inTask } = phpSite("linked", ["./app:/var/www"], first);
+  const { site, inTask } = phpSite(cluster, "linked", ["./app:/var/www"], first);
   await site.must(`${COMMIT} && ${DEPLOY}`);
   const node = await site.nodeOf("web");
   await lab.on(
@@ -214,49 +199,12 @@ test("a link that a task has put in the place of a directory is not followed", a
 test("a file that a task changes as it stops is kept, and the deployment says that its edit is not in use", async () => {
   const command = ["sh", "-c", "trap 'printf saved > state; exit' TERM; php -S 0.0.0.0:8000 & wait"];
   const first = { "app/index.php": page("1"), "app/state": "first" };
-  const { site, inTask } = phpSite("stopping", ["./app:/var/www"], first, { command });
+  const { site, inTask } = phpSite(cluster, "stopping", ["./app:/var/www"], first, { command });
   await site.must(DEPLOY);
   await inTask("touch cache");
   site.write("app/index.php", page("2"));
   site.write("app/state", "mine");
   expect(await site.must(DEPLOY)).toMatch(/your changes of '.\/app' may not be in use: .* for state\./);
   expect(await inTask("php index.php; cat state")).toBe("2;saved");
-  await site.remove();
-});
-
-test("an agent that is killed in the middle of a merge ends it", async () => {
-  const paths = Array.from({ length: 3_000 }, (_, index) => `app/lib/${index}`);
-  const { site, inTask } = phpSite("killed", ["./app:/var/www"], { "app/index.php": page("1") });
-  for (const path of paths) site.write(path, "first\n");
-  await site.must(DEPLOY);
-  await inTask("echo cached > cache");
-  for (const path of paths) site.write(path, "second\n");
-  // The host freezes its agent as soon as one file has changed, and counts the changed ones.
-  const kill = `cd $(docker volume inspect -f '{{.Mountpoint}}' killed_app) && pid=$(systemctl show -p MainPID --value davit-agent)
-    until read -r line < lib/0 && [ "$line" = second ]; do :; done; kill -STOP $pid; grep -rl second lib | wc -l; kill -KILL $pid`;
-  const [changed, output] = await Promise.all([lab.on(await site.nodeOf("web"), kill), site.must(DEPLOY)]);
-  expect(Number(changed)).toBeLessThan(paths.length);
-  expect(output).not.toMatch(ALARM);
-  expect(await inTask("cat cache; cat lib/* | uniq -c | xargs")).toBe(`cached\n${paths.length} second`);
-  await site.remove();
-});
-
-test("an edit arrives beside more data than davit reads of a volume, and little is uploaded for it", async () => {
-  const { site, inTask } = phpSite("heavy", ["./app:/var/www"], { "app/index.php": page("1") });
-  for (let index = 0; index < 10_000; index++)
-    site.write(`app/vendor/${index % 500}/${index}.php`, randomBytes(2_500).toHex());
-  await site.must(`${COMMIT} && ${DEPLOY}`);
-  await inTask(
-    "mkdir a-uploads && truncate -s 199M a-uploads/1 a-uploads/2 && seq 20000 | (cd a-uploads; xargs touch)",
-  );
-  for (const version of ["2", "3"]) {
-    site.write("app/index.php", page(version));
-    const startMs = performance.now();
-    const output = await site.must(DEPLOY);
-    console.log(`one edit in 10,000 files: ${Math.round(performance.now() - startMs)} ms\n${output}`);
-    expect(output).not.toMatch(ALARM);
-    expect(Number(/([\d.]+) MiB sent/.exec(output)?.[1] ?? 0)).toBeLessThan(5);
-    expect(await inTask("php index.php")).toBe(`${version};`);
-  }
   await site.remove();
 });
