@@ -171,13 +171,14 @@ function findWrittenDirectories(
   const writtenFiles = [...now.keys(), ...before.keys()].filter((path) => !isFromUser(path));
   const written = new Set([...made, ...[...made, ...writtenFiles].map(parentOf)]);
   // A new 2027 beside the 2026 of a task has uploads, but a new directory beside the cache of a program has code.
-  const withCode = local
-    .filter(({ path, content }) => isFile(content) && !nameOf(path).startsWith("."))
-    .flatMap(({ path, isTracked }) => (isTracked ? ["", ...parentsOf(path)] : parentOf(path)));
-  const withMadeDirectories = new Set(made.map(parentOf)).difference(new Set(withCode));
+  const isCode = ({ path, content }: ListedFile): boolean => isFile(content) && !nameOf(path).startsWith(".");
+  const withCode = new Set([
+    ...deployed.files.filter(isCode).map(({ path }) => parentOf(path)),
+    ...local.filter((file) => file.isTracked && isCode(file)).flatMap(({ path }) => ["", ...parentsOf(path)]),
+  ]);
   return (path) => {
     const nearest = parentsOf(path).findLast((parent) => now.get(parent) === DIRECTORY) ?? "";
-    return (nearest === parentOf(path) ? written : withMadeDirectories).has(nearest);
+    return written.has(nearest) && (nearest === parentOf(path) || !withCode.has(nearest));
   };
 }
 

@@ -183,6 +183,8 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["DELETE", "/v1/volumes/shop_data/restore"],
     ["GET", "/v1/volumes/shop_data/data"],
     ["GET", "/v1/volumes/shop_data/listing?node=n1"],
+    ["POST", "/v1/volumes/shop_data/listing?node=n1", { paths: ["index"] }],
+    ["GET", "/v1/volumes/shop_data/sent-files"],
     ["POST", "/v1/volumes/shop_data/move", { node: "n1" }],
     ["PUT", "/v1/volumes/shop_data/data?allowEmpty=1", new Uint8Array(1_024)],
     ["POST", "/v1/rebalance?dryRun=1", {}],

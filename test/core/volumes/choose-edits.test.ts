@@ -49,12 +49,6 @@ test.each<[string, Files, Files, Files]>([
     { "uploads/photo": "t" },
     { "vendor/new": "sent", "uploads/new": "writtenDirectory" },
   ],
-  [
-    "uploads of a new year are not sent",
-    { "uploads/seed": "", "uploads/2027/a": "2" },
-    { "uploads/2026/a": "t" },
-    { "uploads/seed": "untrackedRemoval", "uploads/2027/a": "writtenDirectory" },
-  ],
   ["uploads that were fetched from the node stay its own", { "uploads/photo": "t" }, { "uploads/photo": "t" }, {}],
   [
     "only a tracked file is deleted",
@@ -76,8 +70,16 @@ test.each<[string, Files, Files, Files]>([
     {},
     { "r/dump.rdb": "database", "r/redis.conf": "sent" },
   ],
-])("%s", (_, edits, writes, outcomes) => {
+])("in a folder with writes, %s", (_, edits, writes, outcomes) => {
   expect(outcomesOf(chooseEdits(folderOf(CODE, changed(edits)), [listed(changed(writes))]))).toEqual(outcomes);
+});
+
+test("a folder that was deployed empty gets no new directory of the developer's data", () => {
+  const folder = folderOf({}, { "draft.lock": "2", "drafts-2027/a": "2" });
+  expect(outcomesOf(chooseEdits(folder, [listed({ "drafts-2026/a": "t" })]))).toEqual({
+    "draft.lock": "writtenDirectory",
+    "drafts-2027/a": "writtenDirectory",
+  });
 });
 
 test("of a mounted folder that Git ignores, only tracked files are sent", () => {

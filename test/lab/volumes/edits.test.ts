@@ -105,7 +105,7 @@ test("without Git, changes arrive, and the deployment names what does not, with 
 test.each([
   ["written", "echo photo > uploads/customer"],
   ["unwritten", "true"],
-])("a %s PHP project keeps its vendor and uploads when a clone without them deploys it", async (name, write) => {
+])("a PHP project whose folder is %s keeps its vendor and uploads when a clone without them deploys it", async (name, write) => {
   const first = { "index.php": page("1"), "gone.php": "", "vendor/a.php": page("a1"), "uploads/seed": "seed" };
   const { site, inTask, files } = phpSite(cluster, name, [".:/var/www"], {
     ...first,

@@ -105,8 +105,9 @@ async function planFolder(subject: Subject): Promise<FolderPlan> {
   if (folder.unreadPaths !== undefined && local.length === 0) return { remarks: describeLeftOut(subject, []) };
   const listing = await client("GET /v1/volumes/{ref}/listing", { ref: volume.name });
   const isSame = listing.sentDigest === digestOfFiles(local, hashBytes);
-  const isLost = listing.isLost === true && !(await isLoadedImageLost(subject));
-  if (isSame && !isLost) return { remarks: describeLeftOut(subject, []) };
+  if (isSame && listing.isLost !== true) return { remarks: describeLeftOut(subject, []) };
+  const repair = isSame ? await planUploadOfLostFiles(subject) : undefined;
+  if (repair !== undefined) return repair;
   if (listing.takesEdits !== true)
     throw new DavitError(
       "not_supported",
@@ -130,20 +131,29 @@ async function planFolder(subject: Subject): Promise<FolderPlan> {
   }
 }
 
-/** The upload sends that image again, and no task is replaced. */
-async function isLoadedImageLost({ context, spec }: Subject): Promise<boolean> {
+/** Returns undefined unless the local files make the very image that is lost. Its upload replaces no task. */
+async function planUploadOfLostFiles({
+  context,
+  stack,
+  spec,
+  folder,
+  entries,
+}: Subject): Promise<FolderPlan | undefined> {
   const images = await (await context.client())("GET /v1/images");
-  return images.some(({ reference, isComplete }) => reference === spec.folder?.image && !isComplete);
+  const lost = new Set(images.flatMap(({ reference, isComplete }) => (isComplete ? [] : reference)));
+  if (lost.has(spec.folder?.image ?? "")) return {};
+  const packed = packEntries(stack.name, folder.path, entries);
+  return lost.has(packed.image?.reference ?? "") ? { edit: { ...packed, isEdit: false } } : undefined;
 }
 
 /** A developer's own data was not going to be sent anyway. */
 function leaveOut({ folder, local, ignoredMounts }: Subject, reason: string): FolderPlan {
   const databases = databasePathsIn(local);
-  const isOwnData = local.every(
+  const isNeverSent = local.every(
     ({ path, content, isTracked }) =>
       !isFile(content) || databases.has(path) || (ignoredMounts.includes("") && !isTracked),
   );
-  return { remarks: isOwnData ? [] : [notSent(folder, reason)] };
+  return { remarks: isNeverSent ? [] : [notSent(folder, reason)] };
 }
 
 /** Returns the files on each node that answers, or undefined if a task has written to one copy. */

@@ -14,7 +14,8 @@ import { encodeNotes, NOTES_FILE } from "#core/volumes/edit-notes.ts";
 /** The files for the volume of the folder `path`. With `isEdit`, its services get a new version. */
 export type PackedEdit = {
   readonly path: string;
-  readonly digest: string;
+  /** Without it, the files are only uploaded. */
+  readonly digest?: string;
   readonly isEdit: boolean;
   readonly configs: readonly ConfigFile[];
   readonly image?: PackedFolder;
@@ -49,7 +50,10 @@ export function withPackedEdits(stack: StackSpec, edits: readonly PackedEdit[]):
     if (edit === undefined || volume.folder === undefined) return volume;
     const [{ image: _loaded, ...folder }, { configs, image, digest, isEdit }] = [volume.folder, edit];
     const files = { parts: configs.map(({ id }) => id), ...(image && { image: image.reference }) };
-    return { ...volume, folder: { ...folder, ...files, digest, ...(isEdit && { isEdit }) } };
+    return {
+      ...volume,
+      folder: { ...folder, ...files, ...(digest !== undefined && { digest }), ...(isEdit && { isEdit }) },
+    };
   });
   const used = usedConfigIds([
     ...stack.services.map(({ template }) => template),

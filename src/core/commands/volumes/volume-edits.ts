@@ -5,7 +5,7 @@ import { optionalField } from "../../base/optional-field.ts";
 import { withSetFields } from "../../base/set-fields.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { isCompleted } from "../../facts/services/tasks.ts";
-import { copiesWith, pinOf } from "../../facts/volumes/copies.ts";
+import { copiesWith, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { currentEditOf, editIdOf, editOf } from "../../facts/volumes/sent-files.ts";
 import { servicesMounting } from "../../facts/volumes/volume-users.ts";
 import { nodeSupports } from "../../model/features.ts";
@@ -38,7 +38,9 @@ export function editsAfter(state: State, volume: Volume, spec: VolumeSpec): read
   const earlier = (volume.edits ?? []).filter(({ id }) => id !== edit.id);
   const forgotten = earlier.filter(({ id }) => !usedIds.has(id)).slice(0, -MAX_FORMER_EDITS);
   const kept = earlier.filter((one) => !forgotten.includes(one));
-  return [...kept.map((one) => (usedIds.has(one.id) ? one : { id: one.id, digest: one.digest })), edit];
+  const isMerged = nodesWith(pinOf(state, volume.id), "current").every((id) => nodeSupports(state, id, "mergedEdits"));
+  const former = kept.map((one) => (usedIds.has(one.id) ? one : { id: one.id, digest: one.digest }));
+  return [...former, { ...edit, ...(isMerged && { isMerged }) }];
 }
 
 /** Gives each mount of the service the edit that `volumes` bring, or else its volume's current one. */
@@ -83,17 +85,14 @@ export function needsRestartForFiles(state: State, service: Service, version: nu
   return tasks.length > 0 && tasks.every((task) => task.specVersion === version && !isCompleted(state, task));
 }
 
-/** Names the files that a rollback cannot restore, because an agent before davit 0.7.0 does not merge them. */
+/** Names the files that a rollback may be unable to restore, because they were not merged. */
 export function writtenFileWarnings(state: State, current: ServiceSpec, target: ServiceSpec): readonly string[] {
   return volumesWithOtherFiles(state, current, target)
-    .filter(({ id }) =>
-      copiesWith(pinOf(state, id), "current").some(
-        ({ content, nodeId }) => content === "written" && !nodeSupports(state, nodeId, "mergedEdits"),
-      ),
-    )
+    .filter((volume) => (editOf(current.template, volume) ?? editOf(target.template, volume))?.isMerged !== true)
+    .filter(({ id }) => copiesWith(pinOf(state, id), "current").some(({ content }) => content === "written"))
     .map(
       ({ name, folder }) =>
-        `${current.name} keeps the present files of '${folder?.path}', because a task has written to ${name}. To overwrite a file, use davit cp`,
+        `${current.name} may keep the present files of '${folder?.path}', because they were sent before davit 0.7.0, and a task has written to ${name}. To overwrite a file, use davit cp`,
     );
 }
 

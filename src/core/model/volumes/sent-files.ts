@@ -4,7 +4,12 @@
 export type SentFiles = { readonly parts?: readonly string[]; readonly image?: string; readonly digest?: string };
 
 /** Files that were sent after the first ones. When no version has them any more, only their digest stays. */
-export type VolumeEdit = SentFiles & { readonly id: string; readonly digest: string };
+export type VolumeEdit = SentFiles & {
+  readonly id: string;
+  readonly digest: string;
+  /** Set if its nodes note each file, which a rollback needs after a task's write. davit 0.6.0 did not. */
+  readonly isMerged?: true;
+};
 
 /** All that is needed to tell whether a task has written to a volume. */
 export type KnownFiles = {

@@ -75,7 +75,7 @@ test("the edits of a volume do not grow with the number of deployments", () => {
   expect(volume().edits?.length).toBeLessThan(65);
 });
 
-test("a rollback says that it cannot restore files to which a task has written", () => {
+test("a rollback says that it may not restore the files of an earlier release, to which a task has written", () => {
   const { state, run, volume } = deployed();
   run(deployStack(stackWith("second")));
   const warnings = () => rollbackStack("shop")(state, commandContext(9_000)).result.warnings;
@@ -85,5 +85,7 @@ test("a rollback says that it cannot restore files to which a task has written",
     id,
     copies: [{ role: "current", nodeId: asId("n1"), presence: "present", content: "written" }],
   });
-  expect(warnings().join()).toContain("shop_web keeps the present files of './conf'");
+  expect(warnings()).toEqual([]);
+  state.volume.set(id, { ...volume(), edits: volume().edits?.map(({ isMerged: _new, ...edit }) => edit) ?? [] });
+  expect(warnings().join()).toContain("shop_web may keep the present files of './conf'");
 });
