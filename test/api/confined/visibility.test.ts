@@ -40,6 +40,7 @@ describe("what a confined token sees", () => {
       use: { node: "n1" },
       forget: { node: "n1" },
       search: { from: {} },
+      listing: { paths: [] },
       "earlier-backups": { volumes: [] },
       "run-templates": stack({}, {}, "shop"),
       "PUT /v1/stacks/{name}": stack({}, {}, "shop"),

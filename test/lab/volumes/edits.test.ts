@@ -105,30 +105,36 @@ test("without Git, changes arrive, and the deployment names what does not, with 
 test.each([
   ["written", "echo photo > uploads/customer"],
   ["unwritten", "true"],
-])("a PHP project whose folder is %s keeps its vendor and uploads when a clone without them deploys it", async (name, write) => {
-  const first = { "index.php": page("1"), "gone.php": "", "vendor/a.php": page("a1"), "uploads/seed": "seed" };
-  const { site, inTask, files } = phpSite(cluster, name, [".:/var/www"], {
-    ...first,
-    ".gitignore": "/vendor\n/uploads\n",
-  });
-  const clone = `rm -rf ../${name}-ci && git clone -q --depth 1 "file://$PWD" ../${name}-ci && cd ../${name}-ci`;
-  const data = async () => (await files()).filter((path) => path.includes("/"));
-  await site.must(`${COMMIT} && ${DEPLOY}`);
-  await inTask(write);
-  const before = await data();
-  expect(await site.must(`${clone} && ${DEPLOY}`)).toContain("nothing to change");
-  site.write("index.php", page("2"));
-  expect(await site.must(`rm gone.php && ${COMMIT} && ${clone} && davit deploy`)).not.toMatch(ALARM);
-  expect([await inTask("php index.php; php vendor/a.php; ls *.php"), await data()]).toEqual(["2;a1;index.php", before]);
-  await inTask("echo photo > uploads/later");
-  for (const path of ["vendor/a.php", "vendor/new/b.php", "uploads/test"]) site.write(path, page("3"));
-  expect(await site.must(DEPLOY)).not.toMatch(ALARM);
-  expect(await data()).toEqual([...before, "uploads/later", "vendor/new/b.php"].sort());
-  expect(await inTask("php vendor/a.php")).toBe("3;");
-  await site.must("davit rollback");
-  expect([await inTask("php vendor/a.php"), await data()]).toEqual(["a1;", [...before, "uploads/later"].sort()]);
-  await site.remove();
-});
+])(
+  "a PHP project whose folder is %s keeps its vendor and uploads when a clone without them deploys it",
+  async (name, write) => {
+    const first = { "index.php": page("1"), "gone.php": "", "vendor/a.php": page("a1"), "uploads/seed": "seed" };
+    const { site, inTask, files } = phpSite(cluster, name, [".:/var/www"], {
+      ...first,
+      ".gitignore": "/vendor\n/uploads\n",
+    });
+    const clone = `rm -rf ../${name}-ci && git clone -q --depth 1 "file://$PWD" ../${name}-ci && cd ../${name}-ci`;
+    const data = async () => (await files()).filter((path) => path.includes("/"));
+    await site.must(`${COMMIT} && ${DEPLOY}`);
+    await inTask(write);
+    const before = await data();
+    expect(await site.must(`${clone} && ${DEPLOY}`)).toContain("nothing to change");
+    site.write("index.php", page("2"));
+    expect(await site.must(`rm gone.php && ${COMMIT} && ${clone} && davit deploy`)).not.toMatch(ALARM);
+    expect([await inTask("php index.php; php vendor/a.php; ls *.php"), await data()]).toEqual([
+      "2;a1;index.php",
+      before,
+    ]);
+    await inTask("echo photo > uploads/later");
+    for (const path of ["vendor/a.php", "vendor/new/b.php", "uploads/test"]) site.write(path, page("3"));
+    expect(await site.must(DEPLOY)).not.toMatch(ALARM);
+    expect(await data()).toEqual([...before, "uploads/later", "vendor/new/b.php"].sort());
+    expect(await inTask("php vendor/a.php")).toBe("3;");
+    await site.must("davit rollback");
+    expect([await inTask("php vendor/a.php"), await data()]).toEqual(["a1;", [...before, "uploads/later"].sort()]);
+    await site.remove();
+  },
+);
 
 test("mounted uploads that Git ignores get nothing from a laptop, and lose nothing to a clone", async () => {
   const first = { "app/index.php": page("1"), "uploads/seed": "seed", ".gitignore": "uploads/*\n!.gitkeep\n" };
