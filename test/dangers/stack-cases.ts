@@ -88,6 +88,13 @@ export const STACK_CASES = {
     shop.backend.placeOn = () => ({ hasFiles: true, writers: ["old-db"] });
     return shop;
   },
+  edit_conflict: async () => {
+    const file = "web: {image: web, volumes: ['./app:/app']}";
+    const shop = await deployed(file, file, { "app/settings": "first" });
+    shop.backend.writtenFiles.set("shop_app", [{ path: "settings", content: "file of a task" }]);
+    shop.write("app/settings", "second");
+    return shop;
+  },
   name_leads_elsewhere: async () => {
     const file = `services: {db: {image: db, networks: [shared]}, app: {image: app, networks: [shared]}}\n${SHARED}`;
     const shop = await deployed(file);

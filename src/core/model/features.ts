@@ -73,6 +73,8 @@ export const FIRST_PROTOCOL = {
   dangers: 12,
   /** Agents look into folders and volumes, and start no task while one of its known folders is gone. */
   knownFolders: 12,
+  /** Agents merge edited files into a volume that tasks have written to, and list chosen paths of a volume. */
+  mergedEdits: 12,
 } as const;
 
 export type Feature = keyof typeof FIRST_PROTOCOL;

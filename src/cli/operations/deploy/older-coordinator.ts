@@ -13,7 +13,11 @@ export async function withoutUnsupportedFields(client: DavitClient, spec: StackS
   const coordinator = await client("GET /v1/version");
   if (supports(coordinator, "dangers")) return spec;
   const { composeFiles: _files, isNameGiven: _isGiven, ...inputs } = spec.inputs ?? {};
-  const known = { ...spec, ...(spec.inputs && { inputs }), ...(spec.source && { source: withoutBranch(spec.source) }) };
+  const known = {
+    ...withoutDefaultRestart(spec),
+    ...(spec.inputs && { inputs }),
+    ...(spec.source && { source: withoutBranch(spec.source) }),
+  };
   if (supports(coordinator, "stackInputs") && supports(coordinator, "automaticUpdates")) return known;
   const { inputs: _inputs, ...withoutInputs } = withoutAutomatic(known);
   if (supports(coordinator, "projects")) return withoutInputs;
@@ -35,5 +39,11 @@ async function requireProgramSupport(client: DavitClient, { services }: StackSpe
 
 /** An older coordinator uses Swarm's defaults for updates. */
 export function withoutAutomatic(spec: StackSpec): StackSpec {
-  return { ...spec, services: spec.services.map(({ automatic: _automatic, ...service }) => service) };
+  const { services } = withoutDefaultRestart(spec);
+  return { ...spec, services: services.map(({ automatic: _automatic, ...service }) => service) };
+}
+
+/** A coordinator before 0.7.0 restarts every service without a restart policy. */
+function withoutDefaultRestart(spec: StackSpec): StackSpec {
+  return { ...spec, services: spec.services.map(({ hasDefaultRestart: _hasDefault, ...service }) => service) };
 }

@@ -22,8 +22,8 @@ import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "../
 import { type Command, type CommandOutcome, eventOf, outcomeOf, standardEvent, unchanged } from "../base/command.ts";
 import { findByNameOrId } from "../base/resolve.ts";
 import { patchMap } from "../services/services.ts";
-import { passImageVolumesTo } from "../volumes/host-data.ts";
 import { keepDone } from "../volumes/completed-services.ts";
+import { passImageVolumesTo } from "../volumes/host-data.ts";
 import { removeNodeFromDeletion } from "../volumes/volume-deletions.ts";
 import { describeEdgeChanges, patchedEdgeFields } from "./edge-settings.ts";
 import { withdrawInvitationOf } from "./invitations.ts";

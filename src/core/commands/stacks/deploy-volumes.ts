@@ -101,7 +101,7 @@ function checkMayTakeOver({ state, context, stack, warnings }: DeployContext, vo
   warnings.push(`${stack} takes over the volume ${name} with its data, because the stack ${owner} has no services`);
 }
 
-/** A client sends an edit only after it has found no writes, so the nodes are asked again about earlier ones. */
+/** Earlier writes may be gone, or be a part of the edit now, so the nodes are asked again. */
 function withEdit({ state, context, changeSet }: DeployContext, volume: Volume, spec: VolumeSpec): Volume {
   const edits = editsAfter(state, volume, spec);
   if (edits === undefined) return volume;

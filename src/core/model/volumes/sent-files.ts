@@ -4,7 +4,12 @@
 export type SentFiles = { readonly parts?: readonly string[]; readonly image?: string; readonly digest?: string };
 
 /** Files that were sent after the first ones. When no version has them any more, only their digest stays. */
-export type VolumeEdit = SentFiles & { readonly id: string; readonly digest: string };
+export type VolumeEdit = SentFiles & {
+  readonly id: string;
+  readonly digest: string;
+  /** Set if its nodes note each file, which a rollback needs after a task's write. davit 0.6.0 did not. */
+  readonly isMerged?: true;
+};
 
 /** All that is needed to tell whether a task has written to a volume. */
 export type KnownFiles = {
@@ -17,7 +22,7 @@ export type KnownFiles = {
 /** `sent`: a copy has exactly the files of one deployment. `written`: it has anything else. */
 export type CopyContent = "sent" | "written";
 
-/** The files that a volume gets before a task starts, unless a task has written to it. */
+/** The files that a volume gets before a task starts. What tasks have written stays. */
 export type WantedFiles = KnownFiles & { readonly digest: string; readonly isFile?: true };
 
 export type WithSentFiles = { readonly folder?: SentFiles; readonly edits?: readonly VolumeEdit[] };

@@ -14,6 +14,7 @@ import {
   type FileEntry,
   isIntegerUpTo,
   type Permissions,
+  trackingOf,
 } from "./folder-contents.ts";
 import { allSentFilesOf, type WithSentFiles } from "./sent-files.ts";
 
@@ -54,7 +55,7 @@ export type LocalEntry = (LocalFile | DirectoryOrLink) & { readonly source?: str
 
 /** `layer` is an index into the image's layers. */
 type FileLocation = { readonly layer: number; readonly offset: number; readonly sizeBytes: number };
-type IndexEntry = FileEntry<FileLocation> | DirectoryOrLink;
+export type IndexEntry = FileEntry<FileLocation> | DirectoryOrLink;
 
 export type PackedFolder = {
   /** The folder's name in messages. */
@@ -89,10 +90,11 @@ export function packFolder(
       return offset + sizeBytes;
     }, 0);
   const index = sorted.map((entry): IndexEntry => {
-    if (entry.kind === "link") return { kind: "link", path: entry.path, to: entry.to };
+    if (entry.kind === "link") return { kind: "link", path: entry.path, to: entry.to, ...trackingOf(entry) };
     const { kind, path, mode } = entry;
     if (kind === "directory") return { kind, path, mode, ...ownerOf(entry) };
-    return { kind, path, mode, ...ownerOf(entry), ...(locations.get(path) ?? { layer: 0, offset: 0, sizeBytes: 0 }) };
+    const location = locations.get(path) ?? { layer: 0, offset: 0, sizeBytes: 0 };
+    return { kind, path, mode, ...ownerOf(entry), ...trackingOf(entry), ...location };
   });
   const layers = [
     addBlob(() => utf8(canonicalJson(index))),

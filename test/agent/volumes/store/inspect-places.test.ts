@@ -61,7 +61,7 @@ test("only running containers of others that may write count as the writers of a
   node.sh("mkdir -p volumes/data/_data");
   const mounts = [{ volume: "data", target: "/data" }];
   const user = (name: string, more: object = {}) =>
-    ({ name, state: "running", labels: {}, mounts, ...more }) as MountingContainer;
+    ({ id: name, name, state: "running", labels: {}, mounts, ...more }) as MountingContainer;
   node.users = [
     user("old-db"),
     user("stopped", { state: "exited" }),
