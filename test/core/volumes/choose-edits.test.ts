@@ -112,12 +112,14 @@ test("a volume without writes loses old build output, but no ignored folder that
 test("each local change is sent or named, and none destroys what a task has written", async () => {
   const property = fc.property(trees(3), ([deployed = {}, local = {}, stored = {}]) => {
     const outcomes = outcomesOf(chooseEdits(folderOf(deployed, local), [listed(stored)]));
-    for (const path of Object.keys({ ...deployed, ...local, ...stored })) {
-      const isEdited = local[path] !== deployed[path];
-      if (!isEdited) expect(outcomes[path]).toBeUndefined();
-      else if (stored[path] !== local[path]) expect(outcomes[path]).toBeDefined();
-      if (outcomes[path] === "sent") expect([deployed[path], local[path]]).toContain(stored[path]);
-    }
+    const paths = Object.keys({ ...deployed, ...local, ...stored });
+    const edited = paths.filter((path) => local[path] !== deployed[path]);
+    const sent = paths.filter((path) => outcomes[path] === "sent");
+    expect({
+      invented: Object.keys(outcomes).filter((path) => !edited.includes(path)),
+      silent: edited.filter((path) => stored[path] !== local[path] && outcomes[path] === undefined),
+      destroyed: sent.filter((path) => stored[path] !== deployed[path] && stored[path] !== local[path]),
+    }).toEqual({ invented: [], silent: [], destroyed: [] });
   });
   await fc.assert(property, { numRuns: 500 });
 });

@@ -26,7 +26,7 @@ test("an agent that is killed in the middle of a merge ends it", async () => {
   // The host freezes its agent as soon as one file has changed, and counts the changed ones.
   const kill = `cd $(docker volume inspect -f '{{.Mountpoint}}' killed_app) && pid=$(systemctl show -p MainPID --value davit-agent)
     until read -r line < lib/0 && [ "$line" = second ]; do :; done; kill -STOP $pid; grep -rl second lib | wc -l; kill -KILL $pid`;
-  const [changed, output] = await Promise.all([lab.on(await site.nodeOf("web"), kill), site.must(DEPLOY)]);
+  const [changed, output] = await Promise.all([lab.on("n1", kill), site.must(DEPLOY)]);
   expect(Number(changed)).toBeLessThan(paths.length);
   expect(output).not.toMatch(ALARM);
   expect(await inTask("cat cache; cat lib/* | uniq -c | xargs")).toBe(`cached\n${paths.length} second`);
