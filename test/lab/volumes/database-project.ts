@@ -33,7 +33,7 @@ export class DatabaseProject extends ProjectFolder {
   }
 
   /** Fails at once if the database answers without its table. */
-  untilRows() {
+  expectRows() {
     return waitUntil(`${this.name} has its rows`, WAIT_MS, async () => {
       const { stdout, stderr } = await this.run(`davit exec db psql -U postgres -Atc "select count(*) from t"`);
       expect(stderr).not.toContain("does not exist");

@@ -67,7 +67,7 @@ test.each([
     const said = await project.refused();
     await lab.on(quotedIn(said, /docker stop \S+ on (n\d)/), quotedIn(said, /(docker stop \S+)/));
     await project.must(DEPLOY);
-    await project.untilRows();
+    await project.expectRows();
     await project.must("davit down");
     await lab.on("n3", `docker start plain-${name}`);
     await project.refused();
@@ -89,7 +89,7 @@ test("a task waits for a container that was away at the deployment, and adopt an
   expect(adopt).toMatchObject({ exitCode: 4, stderr: expect.stringContaining("docker stop late") });
   expect(await lab.on("n2", "docker ps --filter volume=late-pgdata --format '{{.Names}}'")).toBe("late");
   await lab.on("n2", "docker stop late");
-  await project.untilRows();
+  await project.expectRows();
 });
 
 test("a volume that is shared on purpose needs consent once, and its restarts do not wait", async () => {

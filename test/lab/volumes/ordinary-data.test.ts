@@ -50,6 +50,7 @@ test("folders that every host has, or that are only read, leave the placement al
     shipper: { image, volumes: ["/var/log/app:/logs"], deploy: { mode: "global" } },
   });
   await project.untilHealthy("shipper", 2);
+  expect([await project.nodeOf("logger"), await project.nodeOf("reader")]).toEqual(["n2", "n2"]);
 });
 
 test("replicas that share a new volume all start, also workers and those whose check needs the others", async () => {
@@ -74,6 +75,7 @@ test("replicas that share a new volume all start, also workers and those whose c
     { uploads: {}, work: {}, peers: {} },
   );
   for (const name of ["web", "worker", "quorum"]) await project.untilHealthy(name, 3);
+  expect(await project.must("davit exec quorum ls /data")).toBe("1\n2\n3");
 });
 
 test("a further volume, a new image and a container that only reads need no consent", async () => {
