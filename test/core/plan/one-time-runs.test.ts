@@ -107,7 +107,9 @@ test("adding restart: always keeps a running task, and starts a program that is 
 test("a file that an earlier release has deployed is unchanged, and its task goes on as before", () => {
   const stack = composeStack("shop", { seed: {} });
   const model = new BackedUpCluster();
-  model.apply(deployStack({ ...stack, services: stack.services.map(({ hasDefaultRestart: _, ...spec }) => spec) }));
+  model.apply(
+    deployStack({ ...stack, services: stack.services.map(({ hasDefaultRestart: _hasDefault, ...spec }) => spec) }),
+  );
   model.run(10_000);
   model.compose("shop", { seed: {} });
   expect([resolveService(model.state, "shop_seed").version, mayFinish(model)]).toEqual([1, false]);
