@@ -163,7 +163,7 @@ const editedFolder: Application = {
 
 const writableFile: Application = {
   store: async (project, word) => {
-    expect(await project.get(8_019, "/")).toBe("saved");
+    expect(await project.get(8_019, "/save")).toBe("saved");
     // The page saves what the file had at first, which would hide a loss.
     await project.exec("app", `sh -c 'echo ${word} >/settings.json'`);
   },
