@@ -82,6 +82,8 @@ test("a file in a host folder stays in sight over an update, a reboot, a crash, 
   await lab.crash(home);
   await stack.untilReason("db", /which is down/);
   const deploy = { placement: { constraints: [`node.hostname != ${home}`] } };
-  await stack.mustDeploy({ ...services, db: { ...services.db, deploy } });
+  const elsewhere = { ...services, db: { ...services.db, deploy } };
+  expect((await stack.deploy(elsewhere)).stderr).toContain("would start without the files in /srv/db");
+  expect((await stack.deploy(elsewhere, ["--yes"])).exitCode).toBe(0);
   await stack.untilHealthy("web", 1, await nodesOf(stack, "db").then((nodes) => nodes.filter((node) => node !== home)));
 }, 480_000);
