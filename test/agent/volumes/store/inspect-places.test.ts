@@ -35,6 +35,13 @@ test.each([
   expect(isFolderGone(directory, await store.places.inspect(`${node.root}/data`, false))).toBe(isGone);
 });
 
+test("directories that were made at the same time are told apart, as a disk and its mount point", async () => {
+  const { node, store } = start();
+  node.sh("mkdir 1 2 3 4 5");
+  const facts = await Promise.all([1, 2, 3, 4, 5].map((name) => store.places.inspect(`${node.root}/${name}`, false)));
+  expect(new Set(facts.map(({ directory }) => directory)).size).toBe(5);
+});
+
 test("paths in memory and in the host's temporary folders are temporary, but removable disks are not", async () => {
   expect(await start().store.places.inspect("/dev/shm", false)).toMatchObject({ isTemporary: true });
   const paths = ["/tmp/a", "/var/tmp", "/run/app", "/run/media/usb/a", "/tmpfiles", "/srv/tmp"];

@@ -16,8 +16,8 @@ export async function inspectFolder(path: string): Promise<FolderFacts> {
     const [stats, root] = await Promise.all([stat(path, { bigint: true }), stat("/", { bigint: true })]);
     const isTemporary = isInMemory((await statfs(path)).type) || isTemporaryPath(await realpath(path));
     return {
-      // A new directory often gets the inode of a deleted one. Some file systems have no time of birth.
-      directory: stats.birthtimeNs > 0n ? `born ${stats.birthtimeNs}` : `inode ${stats.ino}`,
+      // A new directory often gets the inode of a deleted one, and those of one mkdir share their time of birth.
+      directory: `inode ${stats.ino}, born ${stats.birthtimeNs}`,
       hasFiles: !stats.isDirectory() || (await hasFiles(path)),
       ...(isTemporary && { isTemporary }),
       ...(stats.dev !== root.dev && { isOnOtherDisk: true }),
