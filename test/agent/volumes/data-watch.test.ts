@@ -38,6 +38,7 @@ test.each([
   "mkdir new",
   "mkdir -p 18/docker a/b/c/new; chmod 700 18/docker",
   "mkdir run; echo 1 > run/server.pid",
+  "mkdir __pycache__ a/__pycache__; echo 1 | tee __pycache__/app.pyc > a/__pycache__/views.pyc",
   "mkdir \"$(printf 'caf\\351')\"",
   "echo 1 > db",
   "cp -p db new; mv new db",

@@ -32,7 +32,8 @@ const MAX_CHECK_MS = 20_000;
 const WATCH_MS = 900_000;
 /** The kernel's clock for files is up to one tick behind. */
 const TICK_MS = 10;
-const LOCK_FILE = /(-shm|\.pid|\.lock|\.sock)$/;
+/** Lock files, and what Python compiles from the code of whichever version runs. */
+const DISPOSABLE = /(-shm|\.pid|\.lock|\.sock)$|(^|\/)__pycache__(\/|$)/;
 /** SQLite creates these when it opens a database. They matter only if they have content. */
 const JOURNAL = /-(wal|journal)$/;
 
@@ -169,7 +170,7 @@ async function* dataFilesOf(root: string, enters?: (folder: Entry) => boolean): 
   refuseHugeFolder(top);
   for await (const entry of walk(location, enters)) {
     const { path, stats } = entry;
-    if (!LOCK_FILE.test(path) && !(JOURNAL.test(path) && stats.size === 0)) yield entry;
+    if (!DISPOSABLE.test(path) && !(JOURNAL.test(path) && stats.size === 0)) yield entry;
     refuseHugeFolder(entry);
   }
 }
@@ -203,5 +204,5 @@ function hashOfNames(sortedNames: readonly string[]): string {
 }
 
 function isLastingName(name: string): boolean {
-  return !LOCK_FILE.test(name) && !JOURNAL.test(name);
+  return !DISPOSABLE.test(name) && !JOURNAL.test(name);
 }
