@@ -64,8 +64,9 @@ export function describeLeftOut(subject: FolderVolume, leftOut: ChosenEdits["lef
     const parts = [...new Set(paths.map((path) => (paths.length > MAX_NAMED_FILES && ignoredPartOf(path)) || path))];
     if (isExpected(first))
       return `note: changes of '${folder.path}' stay on this machine, because ${reason}: ${formatPathList(parts)}`;
+    const isForGit = first.reason === "writtenDirectory" && tracked.size > 0;
     return `${notSent(folder, formatPathList(paths))}, because ${reason}
-  To send them: ${overwriteCommand(subject, paths, true)}`;
+  To send them: ${isForGit ? "add them with git add, and deploy again" : overwriteCommand(subject, paths, true)}`;
   });
   return [...describeUnread(subject), ...lines];
 }
