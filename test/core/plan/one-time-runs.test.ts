@@ -5,7 +5,7 @@ import { progressView } from "#api/views/services/progress.ts";
 import { taskAssignment } from "#core/assignments/assignments.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
 import { confirmDead, removeNode } from "#core/commands/nodes/nodes.ts";
-import { restartService } from "#core/commands/services/services.ts";
+import { restartService, rollbackService } from "#core/commands/services/services.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { CLEAN_EXIT_RESTART_HINT } from "#core/facts/services/restarts.ts";
 import type { Task, TaskStatus } from "#core/model/records.ts";
@@ -93,6 +93,18 @@ test.each<[string, (model: BackedUpCluster, task: Task) => unknown]>([
   expect(progressView(model.world(), task.serviceId, true)).toMatchObject({ done: true, result: "completed" });
   model.compose("shop", { seed: { restart: "always" } });
   expect(model.nodesOf("shop_seed")).toHaveLength(1);
+});
+
+test.each([
+  ["was done", DONE, 0],
+  ["had not ended", {}, 1],
+])("a rollback to a version that %s starts it again: %j → %i", (_, status, count) => {
+  const model = shopWith(status).compose("shop", { seed: { command: "second" } });
+  model.status(taskOf(model).id, status);
+  model.run(20_000);
+  model.apply(rollbackService({ ref: "shop_seed" }));
+  model.run(20_000);
+  expect(tasksOf(model).filter(({ specVersion }) => specVersion === 1)).toHaveLength(count);
 });
 
 test("adding restart: always keeps a running task, and starts a program that is done", () => {

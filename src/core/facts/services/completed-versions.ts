@@ -1,5 +1,6 @@
-// Remembers which versions of a migration (a service or job that others wait for) have completed, so that a rollback
-// does not run them again. Tasks and runs cannot tell this for long, because their history is limited. Pure.
+// Remembers which versions of a migration (a service or job that others wait for) or of a one-time script have
+// completed, so that a rollback does not run them again. Tasks and runs cannot tell this for long, because their
+// history is limited. Pure.
 
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { type State, versionKey } from "../../model/world.ts";
@@ -9,16 +10,24 @@ import { isKeptRunningBy } from "./restarts.ts";
 
 /** Returns the service with `completedVersions` brought up to date. Call it before the service leaves a version. */
 export function withCompletedVersions(state: State, service: Service): Service {
-  if (servicesAwaiting(state, service).length === 0) return service;
+  const isAwaited = servicesAwaiting(state, service).length > 0;
+  if (!isAwaited && !hasDoneTask(state, service)) return service;
   const versions = [...state.serviceVersion.values()].filter(
-    ({ serviceId, spec: { job } }) =>
-      serviceId === service.id && job?.schedule === undefined && (job?.after.length ?? 0) === 0,
+    ({ serviceId, spec: { job, hasDefaultRestart } }) =>
+      serviceId === service.id &&
+      (isAwaited || hasDefaultRestart === true) &&
+      job?.schedule === undefined &&
+      (job?.after.length ?? 0) === 0,
   );
   const hashes = versions.flatMap((version) => (hasCompleted(state, service, version) ? version.templateHash : []));
   const completedVersions = versions.flatMap(({ version, templateHash }) =>
     hashes.includes(templateHash) ? version : [],
   );
   return { ...service, completedVersions };
+}
+
+function hasDoneTask(state: State, { id }: Service): boolean {
+  return state.task.values().some((task) => task.serviceId === id && state.taskStatus.get(task.id)?.isDone === true);
 }
 
 function hasCompleted(state: State, service: Service, { version, spec }: ServiceVersion): boolean {
