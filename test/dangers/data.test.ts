@@ -45,6 +45,15 @@ describe("a first deployment", () => {
     },
   );
 
+  test.each([
+    [{}, "n3"],
+    [on("n2"), "n2"],
+  ])("goes to the only node with an empty folder, unless a constraint chooses: %j → %s", async (placement, node) => {
+    const { backend, deploy, nodes } = await cluster();
+    backend.placeOn = (name) => (name === "n3" ? { directory: "d" } : {});
+    expect([(await deploy({ ...FOLDER, ...placement })).code, nodes()]).toEqual([0, [node]]);
+  });
+
   test("spreads several replicas as before, and takes no other stack's folder for its own", async () => {
     const { deploy, nodes } = await cluster("n3:/srv/pg");
     await deploy({ ...FOLDER, deploy: { replicas: 3 } });

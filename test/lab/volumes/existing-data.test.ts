@@ -52,6 +52,12 @@ test("a service goes to the only node with files in its folder, and a constraint
   for (const node of ["n2", "n3"]) await lab.on(node, "mkdir /srv/both && touch /srv/both/photo");
   const said = (await second.must(DEPLOY)).replaceAll(/\s+/g, " ");
   expect(await second.nodeOf("web")).toBe(quotedIn(said, /has files on n2, n3\. second_web runs on (n[23])/));
+
+  const third = new ProjectFolder(cluster, "third");
+  third.write("compose.yaml", { services: { web: { ...web, volumes: ["/srv/prepared:/uploads"] } } });
+  await lab.on("n2", "mkdir /srv/prepared");
+  expect(await third.must(DEPLOY)).toContain("/srv/prepared exists only on n2");
+  expect(await third.nodeOf("web")).toBe("n2");
 });
 
 test.each([

@@ -101,7 +101,9 @@ function describeUnplaced(search: Search, volume: Volume): string | undefined {
 
 function placeOnData(search: Search, need: DataNeed): void {
   const candidates = candidatesFor(search.draft.state, need);
-  const wanted = isGlobalService(need.service) ? [] : [...wantedVolumes(search, need), ...wantedFolders(search, need)];
+  const all = isGlobalService(need.service) ? [] : [...wantedVolumes(search, need), ...wantedFolders(search, need)];
+  const hasFiles = all.some(({ holders }) => holders.length > 0);
+  const wanted = hasFiles ? all : preparedFolders(search, need, all, candidates);
   const node = chooseNode(search.draft.state, candidates, wanted);
   for (const data of wanted.filter(({ holders }) => holders.length > 0)) {
     if (data.volume !== undefined) search.open.delete(data.volume);
@@ -165,6 +167,24 @@ function wantedFolders(search: Search, { service, spec, added, isMoved }: DataNe
     });
 }
 
+/** An owner prepares a new database's folder, such as one on a data disk, only on the host that is meant for it. */
+function preparedFolders(
+  { draft, found }: Search,
+  { service }: DataNeed,
+  all: readonly Wanted[],
+  candidates: readonly Node[],
+): readonly Wanted[] {
+  if (candidates.length < 2 || folderPinsOf(draft.state).some((pin) => isPinOf(service, pin))) return [];
+  return all
+    .filter(({ volume }) => volume === undefined)
+    .map(({ source }) => ({
+      source,
+      holders: candidates.filter(({ id }) => found.get(id)?.get(source)?.directory !== undefined),
+    }))
+    .filter(({ holders }) => holders.length === 1 && holders[0]?.availability === "active")
+    .slice(0, 1);
+}
+
 /** Prefers the node with most of the data, then an active one, then the one with the fewest tasks. */
 function chooseNode(state: State, candidates: readonly Node[], wanted: readonly Wanted[]): Node | undefined {
   const heldBy = (node: Node): number => wanted.filter(({ holders }) => holders.includes(node)).length;
@@ -204,7 +224,8 @@ function useData(search: Search, { service, spec }: DataNeed, { source, volume, 
   } else if (own.nodeId === node.id && state.task.values().some(({ serviceId }) => serviceId === service.id)) return;
   if (state.node.size === 1) return;
   const choice = `${service.name} runs on ${node.name}. To choose, give it the constraint node.hostname == NODE`;
-  search.warnings.push(`${source} has files on ${names}. ${isOnly ? `${service.name} runs there` : choice}`);
+  const fact = nodesWithFiles(search, source).includes(node) || own !== undefined ? "has files" : "exists only";
+  search.warnings.push(`${source} ${fact} on ${names}. ${isOnly ? `${service.name} runs there` : choice}`);
 }
 
 /** With consent, a new volume starts empty where the service may run. */
