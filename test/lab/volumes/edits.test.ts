@@ -180,6 +180,27 @@ test("the developer's own SQLite file and PostgreSQL directory stay at home with
   await shop.remove();
 });
 
+test("a Python program that crashes after an edit goes back, and a rollback does not repeat a script", async () => {
+  const site = new ProjectFolder(cluster, "compiled");
+  const python = { image: `${lab.registry}/apps:python-1`, working_dir: "/app", init: true };
+  const write = (version: number, helper: string): void => {
+    const web = { ...python, command: "python3 main.py", volumes: ["./app:/app", "runs:/runs:ro"] };
+    const seed = { ...python, command: `sh -c 'echo ${version} >>/runs/all'`, volumes: ["runs:/runs"] };
+    site.write("compose.yaml", { services: { web, seed }, volumes: { runs: {} } });
+    site.write("app/helper.py", helper);
+  };
+  site.write("app/main.py", "import helper, http.server as s\ns.test(s.SimpleHTTPRequestHandler)");
+  write(1, "V = 1");
+  await site.must("davit deploy && davit exec web ls __pycache__");
+  write(1, "V = typo");
+  expect(await site.run("davit deploy")).toMatchObject({ exitCode: 6, stderr: expect.stringContaining("rolled back") });
+  await site.untilHealthy("web", 1);
+  write(2, "V = 22");
+  await site.must("davit deploy && davit rollback");
+  expect(await site.must("davit exec web cat helper.py /runs/all")).toBe("V = 11\n2");
+  await site.remove();
+});
+
 test("a link that a task has put in the place of a directory is not followed", async () => {
   const first = { "app/index.php": page("1"), "app/lib/a.php": page("a"), "app/lib/gone.php": page("gone") };
   const { site, inTask } = phpSite(cluster, "linked", ["./app:/var/www"], first);
