@@ -165,10 +165,13 @@ test("after a volume's data was deleted from its node, `volume forget` starts an
 test("when a volume is deleted and created again, its new data does not overwrite the existing second copy", async () => {
   const cluster = await started(COPY);
   cluster.disk("n1").entries.delete("data");
-  cluster.disk("n1").put("data", [], { "davit.cluster": clusterOf(cluster.shop.world.state).id });
+  const labels = { "davit.cluster": clusterOf(cluster.shop.world.state).id };
+  cluster.disk("n1").put("data", [], labels);
+  await expect(cluster.write("too early")).rejects.toThrow("is empty, and no longer the same directory");
+  cluster.disk("n1").put("data", ["by hand"], labels);
   await cluster.write("fresh");
   await cluster.wait(RENEWAL_TURN_MS);
-  expect(cluster.disk("n2").allWrites.toSorted()).toEqual(["a", "fresh"]);
+  expect(cluster.disk("n2").allWrites.toSorted()).toEqual(["a", "by hand", "fresh"]);
 });
 
 test.each(["the whole disk", "its files"])(
