@@ -30,7 +30,10 @@ export function unmountedPathWarning(service: string, before: DataMount, mounts:
     (mount.kind === "volume" || mount.kind === "bind") &&
     `${asFolder(sourceOf(mount))}${asFolder(target).slice(asFolder(mount.target).length)}` === asFolder(source);
   if (covering.some(isSame) || (readOnly && covering.length === 0)) return undefined;
-  const consequence = covering.length === 0 ? ", and what the service writes at that path is lost with each task" : "";
+  const consequence =
+    covering.length === 0
+      ? ", and what the service writes at that path is lost with each task"
+      : ", but the service starts without it";
   return `${service} no longer has ${describeMount(before)} at ${target}. Its data so far stays in ${source}${consequence}`;
 }
 
