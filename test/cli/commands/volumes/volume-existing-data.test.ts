@@ -76,12 +76,10 @@ test("a deployment is refused while a container uses the Docker volume that it w
   const { backend, client } = await serve();
   join(backend, "n1");
   backend.foreignVolumes.set("n1", ["shop_data"]);
-  backend.refuseMove = () => {
-    throw new DavitError("conflict", "container old uses volume shop_data");
-  };
+  backend.placeOn = () => ({ writers: ["old"] });
   const body = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
   await client("PUT /v1/stacks/{name}", { name: "shop", body, dryRun: true });
-  await expect(deploy(client, body)).rejects.toThrow("cannot deploy: container old uses");
+  await expect(deploy(client, body)).rejects.toMatchObject({ dangers: [{ kind: "data_in_use" }] });
   expect(backend.model.state.volume.size).toBe(0);
 });
 
@@ -89,7 +87,9 @@ test("a deployment gets a Docker volume on a node whose agent is too old to chec
   const { backend, client } = await serve();
   join(backend, "n1");
   backend.foreignVolumes.set("n1", ["shop_data"]);
-  backend.refuseMove = () => Promise.reject(new DavitError("not_supported", "the agent of n1 is too old"));
+  backend.placeOn = () => expect.fail("the agent has no such call");
+  const { nodeStatus } = backend.model.state;
+  for (const status of nodeStatus.values()) nodeStatus.set(status.id, { ...status, protocol: 11 });
   const body = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
   expect(JSON.stringify(await deploy(client, body))).toContain("The service gets that data");
 });
@@ -111,12 +111,10 @@ test("a confined token does not learn which container uses a Docker volume", asy
   const serving = await serve();
   join(serving.backend, "n1");
   serving.backend.foreignVolumes.set("n1", ["shop_data"]);
-  serving.backend.refuseMove = () => {
-    throw new DavitError("conflict", "container old uses volume shop_data");
-  };
+  serving.backend.placeOn = () => ({ writers: ["old"] });
   const body = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
   await expect(deploy((await confinedTo(serving, "shop")).ci, body)).rejects.toThrow(
-    /^cannot deploy: the Docker volume shop_data on n1 cannot be used$/,
+    /^cannot use shop_data: it is in use on its node$/,
   );
 });
 
@@ -129,7 +127,7 @@ test.each([
   join(backend, "n1");
   backend.foreignVolumes.set("n1", ["shop_data"]);
   const asked = Promise.withResolvers<void>();
-  backend.refuseMove = () => {
+  backend.beforeListing = () => {
     setImmediate(asked.resolve);
     return answer();
   };
@@ -137,7 +135,7 @@ test.each([
   const refusal = deploy(client, body).catch(String);
   await asked.promise;
   await clock.advance(20_000);
-  expect(await refusal).toContain(`cannot check whether a container on n1 uses the Docker volume shop_data: ${reason}`);
+  expect(await refusal).toContain(`cannot check whether n1 already has data for shop_data: ${reason}`);
   expect(backend.model.state.volume.size).toBe(0);
 });
 
