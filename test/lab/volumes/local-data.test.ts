@@ -165,7 +165,7 @@ test("the replacement of a host does to each kind of data what the manual says",
   const added = await shop.must(
     `davit node add --name n1 root@${lab.ip("n1")} --identity ${lab.identityPath} --accept-host-key --yes`,
   );
-  expect(added).toContain("shop_host (/srv/state), shop_image (its image's volume /state)");
+  expect(added).toMatch(/has their files again in \/srv\/state.* shop_image \(its image's volume \/state\)/);
   await waitUntil("status says that the data is gone", WAIT_MS, async () =>
     (await shop.run("davit status")).stdout.includes("another host now, without that data"),
   );
@@ -174,6 +174,11 @@ test("the replacement of a host does to each kind of data what the manual says",
   const status = (await shop.run("davit status --json")).stdout;
   const describe = async (service: string) => {
     if (nodes[service] !== "") return await describeMove(service, "fails over");
+    if (service === "host") {
+      await shop.untilReason(service, /waits for its data/);
+      await lab.on("n1", "mkdir /srv/state && echo written >/srv/state/file");
+      return (await read(service)).replace("written", "waits for its files");
+    }
     const [restore] = new RegExp(`davit volume restore shop_${service} --node n\\d`).exec(status) ?? [];
     if (restore === undefined) return (await read(service)) || "empty after `node activate`";
     await shop.must(`${restore} --yes`);
