@@ -32,21 +32,21 @@ export class DatabaseProject extends ProjectFolder {
     await this.must(`davit exec db psql -U postgres -c "create table t as select generate_series(1, ${ROWS})"`);
   }
 
-  /** Fails at once if the database answers without its table. */
-  expectRows() {
-    return waitUntil(`${this.name} has its rows`, WAIT_MS, async () => {
-      const { stdout, stderr } = await this.run(`davit exec db psql -U postgres -Atc "select count(*) from t"`);
-      expect(stderr).not.toContain("does not exist");
-      return stdout.trim() === ROWS;
-    });
-  }
-
   /** Runs a deployment that must be refused in a script, and returns what it has said. */
   async refused(flags = "") {
     const { exitCode, stdout, stderr } = await this.run(`${DEPLOY} ${flags}`);
     expect(exitCode, stdout + stderr).toBe(4);
     return (stdout + stderr).replaceAll(/\s+/g, " ");
   }
+}
+
+/** Fails at once if the database answers without its table. */
+export function expectRows(project: ProjectFolder) {
+  return waitUntil(`${project.name} has its rows`, WAIT_MS, async () => {
+    const { stdout, stderr } = await project.run(`davit exec db psql -U postgres -Atc "select count(*) from t"`);
+    expect(stderr).not.toContain("does not exist");
+    return stdout.trim() === ROWS;
+  });
 }
 
 export async function untilStatus(cluster: Cluster, text: RegExp) {

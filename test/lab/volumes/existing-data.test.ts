@@ -6,7 +6,7 @@ import { pushImages } from "../apps/images.ts";
 import { type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { ProjectFolder } from "../harness/project-folder.ts";
-import { DATA, DatabaseProject, DEPLOY, quotedIn, untilStatus } from "./database-project.ts";
+import { DATA, DatabaseProject, DEPLOY, expectRows, quotedIn, untilStatus } from "./database-project.ts";
 
 const lab = testLab();
 let cluster: Cluster;
@@ -73,7 +73,7 @@ test.each([
     const said = await project.refused();
     await lab.on(quotedIn(said, /docker stop \S+ on (n\d)/), quotedIn(said, /(docker stop \S+)/));
     await project.must(DEPLOY);
-    await project.expectRows();
+    await expectRows(project);
     await project.must("davit down");
     await lab.on("n3", `docker start plain-${name}`);
     await project.refused();
@@ -95,7 +95,7 @@ test("a task waits for a container that was away at the deployment, and adopt an
   expect(adopt).toMatchObject({ exitCode: 4, stderr: expect.stringContaining("docker stop late") });
   expect(await lab.on("n2", "docker ps --filter volume=late-pgdata --format '{{.Names}}'")).toBe("late");
   await lab.on("n2", "docker stop late");
-  await project.expectRows();
+  await expectRows(project);
 });
 
 test("a volume that is shared on purpose needs consent once, and its restarts do not wait", async () => {

@@ -7,7 +7,7 @@ import { pushImages } from "../apps/images.ts";
 import { BINARY, type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { ProjectFolder } from "../harness/project-folder.ts";
-import { DATA, DatabaseProject, DEPLOY, quotedIn, untilStatus } from "./database-project.ts";
+import { DATA, DatabaseProject, DEPLOY, expectRows, quotedIn, untilStatus } from "./database-project.ts";
 
 const lab = testLab();
 const VOLUMES = "/var/lib/docker/volumes";
@@ -70,7 +70,7 @@ test("after a power cut without their disks, databases wait, are not backed up, 
   for (const { name } of CASES) expect(backup.stdout).toMatch(new RegExp(`${name}.*(has lost its files|is gone)`));
   expect((await projects[0]?.run(DEPLOY))?.stderr).toContain("/mnt/below/pg on n2 is missing");
   await mountDisks();
-  for (const project of projects) await project.expectRows();
+  for (const project of projects) await expectRows(project);
   await untilStatus(cluster, /^(?!.*_db)/);
   await others.must("davit backup");
 });
@@ -83,7 +83,7 @@ test("a node without a coordinator waits too", async () => {
   await cluster.coordinator.start();
   await untilAllWait();
   await mountDisks();
-  for (const project of projects) await project.expectRows();
+  for (const project of projects) await expectRows(project);
 });
 
 test("on a reinstalled host, databases wait until the printed remedies bring their rows back", async () => {
@@ -108,12 +108,12 @@ test("on a reinstalled host, databases wait until the printed remedies bring the
   await below.must("base64 -d files >files.tgz");
   await lab.copy(`${below.path}/files.tgz`, "n2", "/root/files.tgz");
   await lab.on("n2", "mkdir /root/x && tar -xz -C /root/x -f /root/files.tgz && mv /root/x/below /mnt/");
-  await below.expectRows();
+  await expectRows(below);
 
   for (const project of [named, local]) {
     const pattern = new RegExp(`(davit volume restore ${project.name}_data --node \\w+)`);
     await project.must(`${quotedIn(await untilStatus(cluster, pattern), pattern)} --yes`);
-    await project.expectRows();
+    await expectRows(project);
   }
 
   const adopt = /(davit volume adopt \/mnt\/at --node n2)/;

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { pushImages } from "../apps/images.ts";
 import { type Cluster, startCluster } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
-import { DATA, type DatabaseFile, DatabaseProject, DEPLOY, quotedIn } from "./database-project.ts";
+import { DATA, type DatabaseFile, DatabaseProject, DEPLOY, expectRows, quotedIn } from "./database-project.ts";
 
 const lab = testLab();
 let cluster: Cluster;
@@ -45,7 +45,7 @@ test.each(KINDS)("the $name data stays after another source, a mistyped path and
       project.compose(fileOf(mount));
       project.compose(follow(await project.refused(), fileOf(mount)));
       await project.must(DEPLOY);
-      await project.expectRows();
+      await expectRows(project);
     }
 });
 
@@ -60,7 +60,7 @@ test.each(KINDS)("the $name data stays when the project gets another folder or n
   const name = quotedIn(await moved.refused(), /write 'name: (\w+)'/);
   moved.compose({ ...file, name });
   await moved.must(DEPLOY);
-  await moved.expectRows();
+  await expectRows(moved);
 });
 
 test("a renamed project that is refused for its route is told how to keep its data, and can take a volume over", async () => {
@@ -93,7 +93,7 @@ test("a host's folder that was renamed on the host and in the file raises no ala
   await project.refused();
   project.compose({ mount: `/srv/tidy/new:${DATA}` });
   await project.must(DEPLOY);
-  await project.expectRows();
+  await expectRows(project);
 });
 
 test("PostgreSQL 18 is refused on the data of 15, without a pull, and another build of 15 is not", async () => {
@@ -107,7 +107,7 @@ test("PostgreSQL 18 is refused on the data of 15, without a pull, and another bu
   expect(image).toBe(project.postgres);
   project.compose({ ...file, db: { image: `${lab.registry}/apps:postgres15-2` } });
   await project.must(DEPLOY);
-  await project.expectRows();
+  await expectRows(project);
 });
 
 test("staging beside production, and two clients with the same file, raise no alarm", async () => {
@@ -149,5 +149,5 @@ test("a new volume with backups in the cluster's repository is a danger, unless 
     /deploy with --yes, and then run (davit volume restore \S+ --snapshot \w+)/,
   );
   await project.must(`${DEPLOY} --yes && ${restore} --yes`);
-  await project.expectRows();
+  await expectRows(project);
 });
