@@ -226,7 +226,7 @@ const slowMigration: Application = {
     expect(await project.get(8_030, "/")).toContain(`version=v${project.version}`);
   },
   afterDeploy: async (project) => {
-    project.setVariables("V=3", "RC=1");
+    project.setVariables("V=3");
     expect((await project.run("deploy")).exitCode, "the deployment of a migration that fails").toBeOneOf([1, 6]);
     expect(await project.get(8_030, "/").catch(String)).not.toContain("version=v3");
   },

@@ -1,7 +1,7 @@
 services:
   migrate:
     image: ${REGISTRY}/web:v${V:-1}
-    command: sh -c 'echo begins $$WEB_VERSION; sleep 15; echo ends $$WEB_VERSION with ${RC:-0}; exit ${RC:-0}'
+    command: sh -c 'echo begins $$WEB_VERSION; sleep 15; echo ends $$WEB_VERSION; [ ${V:-1} != 3 ]'
   app:
     image: ${REGISTRY}/web:v${V:-1}
     restart: unless-stopped
