@@ -80,13 +80,13 @@ test("deploying a Compose project uploads its bind-mounted files and makes all s
   expect(second.exitCode, second.stderr).toBe(0);
   expect(second.stdout).toContain("folder ./site changed");
   expect((await inside("web", "cat", ...files, "/uploads/second", "/www/site/more.html")).stdout).toBe(
-    "new\nold\nold\nmine\nmore\n",
+    "new\nnew\nold\nmine\nmore\n",
   );
   expect(await shop.containers("db")).toEqual(database);
   expect(await fetchPage(cluster, "n2", 8300, "/site/index.html")).toBe("new\n");
 
   await cluster.coordinator.must(["service", "rollback", `${shop.name}_web`]);
-  expect((await inside("web", "cat", "/www/site/index.html", "/uploads/second")).stdout).toBe("old\nmine\n");
+  expect((await inside("web", "cat", ...files, "/uploads/second")).stdout).toBe("old\nold\nold\nmine\n");
 
   // the method that docs/compose.md recommends for folders that are too large to send with a deploy
   mkdirSync(join(folder, "large"));
