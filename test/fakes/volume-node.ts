@@ -24,7 +24,12 @@ export class VolumeNode {
 
   constructor(name: string, clock: Pick<Clock, "nowMs">, clusterId = "cluster") {
     const newId = (): string => `${++this.#counter}-${name}`;
-    this.#input = { volumes: this.#volumes(), disk: this.#disk(), clock, clusterId, newId };
+    const mounts = {
+      findMissing: async () => undefined,
+      watch: async () => ({ hasFiles: false }),
+      accept: async () => {},
+    };
+    this.#input = { volumes: this.#volumes(), disk: this.#disk(), mounts, clock, clusterId, newId };
     this.store = new VolumeStore(this.#input);
   }
 

@@ -97,6 +97,7 @@ import { hostPortsOfTasks } from "./tasks/task-ports.ts";
 import { isolatedProbes } from "./trial/isolated-probes.ts";
 import type { TrialPorts } from "./trial/start-service.ts";
 import { Trials } from "./trial/trials.ts";
+import { KnownMounts } from "./volumes/base/known-mounts.ts";
 import type { VolumeOperationDeps } from "./volumes/base/operation.ts";
 import type { ProgramObserver } from "./volumes/base/program.ts";
 import { DataWatch } from "./volumes/data-watch.ts";
@@ -204,7 +205,7 @@ async function serve(paths: AgentPaths): Promise<number> {
   void endLeftoverPauses();
   const systemd = createSdNotify(process.env["NOTIFY_SOCKET"]);
   const volumes = new DockerVolumes(paths.engineSocket, isFrozen);
-  const stores = createVolumeStores(volumes, config, () => components.folders);
+  const stores = createVolumeStores(volumes, new KnownMounts(paths.stateDir), config, () => components.folders);
   const logArchive = createLogArchive(paths);
   const components: AgentComponents = await createComponents(paths, config, stores, logArchive);
   const { core, facts, reporter, imagePruner, engine, ingress, images, folders } = components;
@@ -271,12 +272,14 @@ type AgentComponents = {
 
 type VolumeStores = {
   readonly volumeStore: VolumeStore;
+  readonly mounts: KnownMounts;
   readonly sentFiles: SentFilesStore;
   readonly dataWatch: DataWatch;
 };
 
 function createVolumeStores(
   volumes: DockerVolumes,
+  mounts: KnownMounts,
   { clusterId }: NodeConfig,
   folders: () => NodeFolders,
 ): VolumeStores {
@@ -284,7 +287,8 @@ function createVolumeStores(
   const random = createSystemRandom();
   const newId = (): string => idFromBytes(random.bytes(ID_BYTES));
   return {
-    volumeStore: new VolumeStore({ volumes, disk: createVolumeDisk(), clock, clusterId, newId }),
+    volumeStore: new VolumeStore({ volumes, disk: createVolumeDisk(), mounts, clock, clusterId, newId }),
+    mounts,
     sentFiles: new SentFilesStore(volumes, clock, folders),
     dataWatch: new DataWatch(volumes, clock),
   };
@@ -292,6 +296,7 @@ function createVolumeStores(
 
 function volumePortsOf({
   volumeStore,
+  mounts,
   sentFiles,
   dataWatch,
 }: VolumeStores): Pick<
@@ -303,6 +308,7 @@ function volumePortsOf({
     dataChecks: {
       inspect: (source, withWriters) => volumeStore.places.inspect(source, withWriters),
       findVolumeLoss: (volume) => volumeStore.findLoss(volume),
+      acceptFolder: (path) => mounts.accept(path),
     },
     readHistory: (volume) => volumeStore.readHistory(volume),
     releaseTask: (volumes) => volumeStore.releaseTask(volumes),

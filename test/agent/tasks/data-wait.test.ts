@@ -27,9 +27,13 @@ const onVolume = (volume: Partial<VolumeAssignment>, readOnly = false) =>
   });
 
 async function start(facts: PlaceFacts, loss?: DataLoss) {
-  const disk = { facts, loss };
+  const disk = { facts, loss, accepted: [] as string[] };
   const world = new AgentWorld();
-  world.dataChecks = { inspect: async () => disk.facts, findVolumeLoss: async () => disk.loss };
+  world.dataChecks = {
+    inspect: async () => disk.facts,
+    findVolumeLoss: async () => disk.loss,
+    acceptFolder: async (path) => void disk.accepted.push(path),
+  };
   return { world: await world.start(), disk };
 }
 
@@ -58,6 +62,20 @@ test("a prepared container does not start on an empty mount point, until its fol
   await world.assign(ON_FOLDER);
   await world.clock.advance(5_000);
   expect(world.status(1)?.state).toBe("running");
+});
+
+test("a task does not start on the files under its disk's mount point, until its folder is adopted", async () => {
+  const { world, disk } = await start({ ...PRESENT, directory: "root", missingMount: "/mnt/disk" });
+  await world.assign(KNOWN, ON_FOLDER);
+  await world.clock.advance(60_000);
+  expect([world.createCalls, disk.accepted]).toEqual([0, []]);
+  expect(world.status(1)).toMatchObject({
+    reason: "waits for its data: /mnt/disk/pg on n1 has other files, because nothing is mounted at /mnt/disk",
+    dataObstacle: { kind: "folder_gone", source: "/mnt/disk/pg", hasOtherFiles: true },
+  });
+  await world.assign(ON_FOLDER);
+  await world.clock.advance(5_000);
+  expect([world.status(1)?.state, disk.accepted[0]]).toEqual(["running", "/mnt/disk/pg"]);
 });
 
 test.each([

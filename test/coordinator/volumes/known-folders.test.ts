@@ -38,6 +38,7 @@ test.each([
   ["of a global service", "volumes: [/srv/db:/data], deploy: {mode: global}", FILES, ["/srv/db"]],
   ["with a placeholder", "volumes: ['/srv/db{{.Task.Slot}}:/data']", FILES, ["/srv/db1"]],
   ["that is empty on a disk of its own", "volumes: [/mnt/db:/data]", { ...EMPTY, isOnOtherDisk: true }, ["/mnt/db"]],
+  ["that was adopted without its disk", "volumes: [/srv/db:/data]", { ...FILES, missingMount: "/srv" }, []],
   ["that is empty", "volumes: [/srv/db:/data]", EMPTY, []],
   ["in memory", "volumes: [/srv/db:/data]", { ...FILES, isTemporary: true }, []],
   ["below /tmp or /run", "volumes: [/tmp/a:/a, /run/b:/b, /var/tmp/c:/c]", FILES, []],
@@ -53,6 +54,7 @@ test("a folder is known from its first file on, follows a copy, and stays known 
   expect(await known(FILES)).toEqual({ "/srv/db": "first" });
   expect(await known({ ...FILES, directory: "copy" }, 700_000)).toEqual({ "/srv/db": "copy" });
   expect(await known({ ...EMPTY, directory: "mount point" }, 700_000)).toEqual({ "/srv/db": "copy" });
+  expect(await known({ ...FILES, directory: "stray", missingMount: "/srv" }, 700_000)).toEqual({ "/srv/db": "copy" });
   const [node] = model.state.node.values();
   expect(node && nodeAssignment(model.state, node).knownFolders).toEqual({ "/srv/db": "copy" });
 });

@@ -86,6 +86,40 @@ test("a node without a coordinator waits too", async () => {
   for (const project of projects) await expectRows(project);
 });
 
+test("old files under a mount point do not pass for the data, unless their owner adopts them", async () => {
+  for (const project of projects) await project.must("davit stop");
+  const leaveOldCopy = ({ name, disk }: (typeof CASES)[number]) => `umount ${disk} && cp -a /srv/${name}/. ${disk}`;
+  await lab.on("n2", CASES.map(leaveOldCopy).join(" && "));
+  await mountDisks();
+  for (const project of projects) {
+    await project.must("davit start");
+    await project.must(`davit exec db psql -U postgres -c "alter table t add column is_on_disk boolean"`);
+  }
+  const isOnDisk = async (project: ProjectFolder) =>
+    (await project.run(`davit exec db psql -U postgres -c "select is_on_disk from t"`)).exitCode === 0;
+  await lab.reboot("n2");
+  await untilAllWait();
+  for (const project of projects) await project.untilReason("db", /has other files, because nothing is mounted at/);
+  const backup = await others.run("davit backup 2>&1");
+  for (const { name } of CASES) expect(backup.stdout).toMatch(new RegExp(`${name}.*(has lost its files|is gone)`));
+  await mountDisks();
+  for (const project of projects) {
+    await expectRows(project);
+    expect(await isOnDisk(project), project.name).toBe(true);
+  }
+
+  await lab.reboot("n2");
+  await untilAllWait();
+  for (const project of projects) {
+    const pattern = new RegExp(`${project.name}_db(?:(?!error:).)*?there now, run (davit volume adopt \\S+ --node n2)`);
+    await project.must(`${quotedIn(await untilStatus(cluster, pattern), pattern)} --yes`);
+    await expectRows(project);
+    expect(await isOnDisk(project), project.name).toBe(false);
+    await project.must("davit restart");
+  }
+  await untilStatus(cluster, /^(?!.*_db)/);
+}, 600_000);
+
 test("on a reinstalled host, databases wait until the printed remedies bring their rows back", async () => {
   const [below, at, named, , local] = projects;
   if (!below || !at || !named || !local) return expect.fail("no projects");

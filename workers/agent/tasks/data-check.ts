@@ -5,36 +5,50 @@
 import { mountedFoldersOf } from "#core/facts/volumes/known-folders.ts";
 import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
 import { isWritableVolume } from "#core/model/services/mounts.ts";
-import { type DataLoss, describeWriters, isFolderGone, type PlaceFacts } from "#core/model/volumes/known-folder.ts";
+import {
+  type DataLoss,
+  type DataObstacle,
+  describeWriters,
+  folderLossOf,
+  type PlaceFacts,
+} from "#core/model/volumes/known-folder.ts";
 import type { DataWait } from "../plan/base/types.ts";
 
 export type DataChecks = {
   /** `source` is a host's path, or a volume's name. */
   readonly inspect: (source: string, withWriters: boolean) => Promise<PlaceFacts>;
   readonly findVolumeLoss: (volume: VolumeAssignment) => Promise<DataLoss | undefined>;
+  /** Takes whatever is in a host's folder now for its data, also if that was on a disk which is missing. */
+  readonly acceptFolder: (path: string) => Promise<void>;
 };
 
 const LOSS_TEXTS = { missing: "is missing", empty: "is empty, and no longer the same directory" };
 
 export async function findDataWait(
-  { inspect, findVolumeLoss }: DataChecks,
+  { inspect, findVolumeLoss, acceptFolder }: DataChecks,
   { nodeName, knownFolders = {} }: Pick<NodeAssignment, "nodeName" | "knownFolders">,
   { container, volumes }: Pick<TaskAssignment, "container" | "volumes">,
 ): Promise<DataWait | undefined> {
-  const describe = (place: string, loss: DataLoss): string =>
-    `waits for its data: ${place} on ${nodeName} ${LOSS_TEXTS[loss]}`;
+  const waitFor = (kind: DataObstacle["kind"], source: string, place: string, loss: DataLoss): DataWait => {
+    const hasOtherFiles = typeof loss !== "string";
+    const text = hasOtherFiles
+      ? `has other files, because nothing is mounted at ${loss.missingMount}`
+      : LOSS_TEXTS[loss];
+    return {
+      obstacle: { kind, source, ...(hasOtherFiles && { hasOtherFiles }) },
+      reason: `waits for its data: ${place} on ${nodeName} ${text}`,
+    };
+  };
   for (const { path } of mountedFoldersOf(container, (name) => volumes.find((volume) => volume.name === name))) {
     const known = knownFolders[path];
-    if (known === undefined) continue;
-    const facts = await inspect(path, false);
-    const reason = describe(path, facts.directory === undefined ? "missing" : "empty");
-    if (isFolderGone(known, facts)) return { obstacle: { kind: "folder_gone", source: path }, reason };
+    if (known === undefined) await acceptFolder(path);
+    const loss = known === undefined ? undefined : folderLossOf(known, await inspect(path, false));
+    if (loss !== undefined) return waitFor("folder_gone", path, path, loss);
   }
   for (const volume of volumes) {
     const { name: source, isFirstUse } = volume;
     const loss = await findVolumeLoss(volume);
-    if (loss !== undefined)
-      return { obstacle: { kind: "volume_gone", source }, reason: describe(`the folder of volume ${source}`, loss) };
+    if (loss !== undefined) return waitFor("volume_gone", source, `the folder of volume ${source}`, loss);
     const isWritten = container.mounts.some((mount) => isWritableVolume(mount) && mount.volume === source);
     const writers = isFirstUse === true && isWritten ? (await inspect(source, true)).writers : [];
     const reason = `waits, because ${describeWriters(writers, `volume ${source}`, nodeName)}`;

@@ -57,12 +57,14 @@ export function waitsForData({ state }: World, task: Task): boolean {
 
 function dataObstacleHint(world: World, nowMs: number, task: Task): string | undefined {
   const { state } = world;
-  const { kind, source = "" } = state.taskStatus.get(task.id)?.dataObstacle ?? {};
+  const { kind, source = "", hasOtherFiles } = state.taskStatus.get(task.id)?.dataObstacle ?? {};
   if (!waitsForData(world, task)) return undefined;
   const node = state.node.get(task.nodeId ?? "")?.name ?? "";
   const adopt = adoptCommand(source, node);
   if (kind === "other_writer")
     return `stop that container on ${node}, and the task starts by itself. If both may write to the volume, run ${adopt}`;
+  if (hasOtherFiles === true)
+    return `is its disk mounted? Mount it, and the task starts by itself. To go on with the files that are there now, run ${adopt}`;
   const volume = volumeByName(state, source);
   if (volume === undefined)
     return `is its disk mounted? Mount it, or copy the files back to ${source} on ${node}, and the task starts by itself. To start without that data, run ${adopt}`;

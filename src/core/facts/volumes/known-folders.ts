@@ -83,7 +83,7 @@ function folderAfterLook(
   const isShare = isOnNetwork(state.nodeStatus.get(node.id), path) || old?.isShare === true;
   // `x-davit.unpinned` says that the data does not matter, or that all nodes share it.
   if (uses.every(({ isUnpinned }) => isUnpinned) && !isShare) return undefined;
-  if (old !== undefined && isFolderGone(old.directory, facts)) return old;
+  if (facts.missingMount !== undefined || (old !== undefined && isFolderGone(old.directory, facts))) return old;
   // Without its disk, an empty folder would get files that the disk hides when it is back.
   const awaitsFiles = facts.isOnOtherDisk === true && uses.some(({ readOnly }) => !readOnly);
   if (facts.directory === undefined || facts.isTemporary === true) return undefined;

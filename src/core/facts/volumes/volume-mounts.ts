@@ -1,5 +1,5 @@
-// Finds a disk or share that somebody has mounted inside the folder of a Docker volume. Deleting that folder, also with
-// `docker volume rm`, would delete the files of that disk too. Pure.
+// Finds the disk or share that a folder is on, and one that somebody has mounted inside it. Deleting that folder, also
+// with `docker volume rm`, would delete the files of that disk too. Pure.
 
 export const MOUNT_TABLE_PATH = "/proc/self/mounts";
 
@@ -11,6 +11,12 @@ export function findMountInVolume(mountTable: string, volume: string): string | 
 /** Returns a mount point at or below `folder`, which is a path without links. */
 export function findMountInFolder(mountTable: string, folder: string): string | undefined {
   return mountPointsOf(mountTable).find((path) => `${path}/`.startsWith(`${folder}/`));
+}
+
+/** Returns the mount point of the file system that has `path`, which is a path without links. */
+export function findMountOf(mountTable: string, path: string): string {
+  const above = mountPointsOf(mountTable).filter((point) => `${path}/`.startsWith(`${point}/`));
+  return above.sort((a, b) => b.length - a.length)[0] ?? "/";
 }
 
 /** The kernel writes a space, a tab, a line break and a backslash as three octal digits. */

@@ -11,8 +11,10 @@ export type PlaceFacts = {
   readonly hasFiles: boolean;
   /** Set if it is in memory, or where the host deletes files by itself. */
   readonly isTemporary?: true;
-  /** Set if it is not on the host's root file system. */
+  /** Set if it is on another mount than the host's system. */
   readonly isOnOtherDisk?: true;
+  /** Where its disk was mounted, if that is gone and the path shows what lies under the mount point. */
+  readonly missingMount?: string;
   /** The names of the running containers that write there, and that davit does not manage. */
   readonly writers: readonly string[];
 };
@@ -35,10 +37,14 @@ export type KnownFolder = {
 };
 
 /** Why a task does not start. `source` is a host's path, or a volume's name. */
-export type DataObstacle = { readonly kind: "folder_gone" | "volume_gone" | "other_writer"; readonly source: string };
+export type DataObstacle = {
+  readonly kind: "folder_gone" | "volume_gone" | "other_writer";
+  readonly source: string; /** Set if the path has other files in place of the data. */
+  readonly hasOtherFiles?: true;
+};
 
-/** Nothing is in the place of the data, or another, empty directory. */
-export type DataLoss = "missing" | "empty";
+/** In the place of the data is nothing, another and empty directory, or what its disk used to hide. */
+export type DataLoss = "missing" | "empty" | { readonly missingMount: string };
 
 /** `/run/media` has removable disks. */
 const TEMPORARY_PATH = /^\/(tmp|var\/tmp|var\/run|run(?!\/media\/))(\/|$)/;
@@ -48,8 +54,15 @@ export function isTemporaryPath(path: string): boolean {
 }
 
 /** A folder that was emptied in place is not gone, and neither is one whose files were copied to a new directory. */
-export function isFolderGone(knownDirectory: string, { directory, hasFiles }: Omit<PlaceFacts, "writers">): boolean {
-  return !hasFiles && directory !== knownDirectory;
+export function folderLossOf(knownDirectory: string, facts: Omit<PlaceFacts, "writers">): DataLoss | undefined {
+  const { directory, hasFiles, missingMount } = facts;
+  if (directory === undefined) return "missing";
+  if (!hasFiles && directory !== knownDirectory) return "empty";
+  return missingMount === undefined ? undefined : { missingMount };
+}
+
+export function isFolderGone(knownDirectory: string, facts: Omit<PlaceFacts, "writers">): boolean {
+  return folderLossOf(knownDirectory, facts) !== undefined;
 }
 
 /** `place` is a folder's path, or words such as "volume shop_data". */

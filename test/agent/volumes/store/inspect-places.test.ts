@@ -4,6 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
 import { isFolderGone, isTemporaryPath } from "#core/model/volumes/known-folder.ts";
 import type { MountingContainer } from "#ports/engine-volumes.ts";
+import { KnownMounts } from "#workers/agent/volumes/base/known-mounts.ts";
 import { createVolumeDisk } from "#workers/agent/volumes/store/volume-disk.ts";
 import { VolumeStore } from "#workers/agent/volumes/store/volume-store.ts";
 import { LocalNode } from "../local-node.ts";
@@ -11,7 +12,13 @@ import { LocalNode } from "../local-node.ts";
 function start() {
   const node = new LocalNode("n1");
   onTestFinished(() => node.remove());
-  const input = { volumes: node.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
+  const input = {
+    volumes: node.volumes,
+    disk: createVolumeDisk(),
+    mounts: new KnownMounts(node.root),
+    clock: { nowMs: () => 1 },
+    newId: () => "id",
+  };
   return { node, store: new VolumeStore({ ...input, clusterId: "c" }) };
 }
 

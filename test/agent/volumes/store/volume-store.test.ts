@@ -9,6 +9,7 @@ import { type DataHistory, type Lineage, nextLineage } from "#core/model/volumes
 import type { ActivateRequest } from "#core/protocol/volume-store-calls.ts";
 import type { EngineVolume } from "#ports/engine-volumes.ts";
 import { VolumeNode } from "#test/fakes/volume-node.ts";
+import { KnownMounts } from "#workers/agent/volumes/base/known-mounts.ts";
 import { mustKeepReplica } from "#workers/agent/volumes/store/history-rules.ts";
 import { createVolumeDisk } from "#workers/agent/volumes/store/volume-disk.ts";
 import { VolumeStore } from "#workers/agent/volumes/store/volume-store.ts";
@@ -59,7 +60,13 @@ test("a volume import that is killed after any step loses no data, and completes
 test("a volume that an interrupted import has left without a data folder admits only a task that may start empty", async () => {
   const node = new LocalNode("n1");
   onTestFinished(() => node.remove());
-  const input = { volumes: node.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
+  const input = {
+    volumes: node.volumes,
+    disk: createVolumeDisk(),
+    mounts: new KnownMounts(node.root),
+    clock: { nowMs: () => 1 },
+    newId: () => "id",
+  };
   const store = new VolumeStore({ ...input, clusterId: "c" });
   node.sh("mkdir -p volumes/data");
   const volume = { name: "data", lineage: SECOND, mustExist: true } as VolumeAssignment;
@@ -98,7 +105,13 @@ test.each([
   async (_, change, isKept) => {
     const node = new LocalNode("n1");
     onTestFinished(() => node.remove());
-    const input = { volumes: node.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
+    const input = {
+      volumes: node.volumes,
+      disk: createVolumeDisk(),
+      mounts: new KnownMounts(node.root),
+      clock: { nowMs: () => 1 },
+      newId: () => "id",
+    };
     const store = new VolumeStore({ ...input, clusterId: "c" });
     const request = { ...IMPORT, content: { kind: "copy", source: SOURCE, copiedAtMs: 5 } } as const;
     const stage = "mkdir -p volumes/staging/_data; cd volumes/staging/_data";
@@ -232,7 +245,13 @@ test("replaced data has the cluster's label only if the cluster has created the 
 test("data without a saved time of its last use gets the time of the last change of a file", async () => {
   const node = new LocalNode("n1");
   onTestFinished(() => node.remove());
-  const input = { volumes: node.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
+  const input = {
+    volumes: node.volumes,
+    disk: createVolumeDisk(),
+    mounts: new KnownMounts(node.root),
+    clock: { nowMs: () => 1 },
+    newId: () => "id",
+  };
   const store = new VolumeStore({ ...input, clusterId: "c" });
   node.sh("mkdir -p volumes/data/_data && echo outdated > volumes/data/davit-history.json");
   node.sh("cd volumes/data/_data && mkdir db && echo 1 > db/log && touch -d 2001-01-01 .");
@@ -262,7 +281,13 @@ test.each([
 ])("a sync keeps a replica that somebody has changed by hand (%s)", async (_, change, isKept) => {
   const node = new LocalNode("n1");
   onTestFinished(() => node.remove());
-  const input = { volumes: node.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
+  const input = {
+    volumes: node.volumes,
+    disk: createVolumeDisk(),
+    mounts: new KnownMounts(node.root),
+    clock: { nowMs: () => 1 },
+    newId: () => "id",
+  };
   const store = new VolumeStore({ ...input, clusterId: "c" });
   const sync = (operationId: string) =>
     store.activate({

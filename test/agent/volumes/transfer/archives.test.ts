@@ -8,6 +8,7 @@ import type { VolumeAssignment } from "#core/model/assignments.ts";
 import { type Lineage, nextLineage } from "#core/model/volumes/data-history.ts";
 import { validateTarStream } from "#core/volumes/tar-validation.ts";
 import { tarOf } from "#test/tar-archive.ts";
+import { KnownMounts } from "#workers/agent/volumes/base/known-mounts.ts";
 import { createVolumeDisk } from "#workers/agent/volumes/store/volume-disk.ts";
 import { VolumeStore } from "#workers/agent/volumes/store/volume-store.ts";
 import { CONTAINER, contentsOf, DATA, INCOMING, mountDisk, useTwoNodes, VOLUME } from "./two-nodes.ts";
@@ -83,7 +84,13 @@ describe("an import", () => {
     mountDisk(to, "size=60m");
     to.sh(`mkdir -p ${DATA}; head -c 50M /dev/zero > ${DATA}/old; head -c 12M /dev/zero > new; tar -cf new.tar new`);
     let nowMs = 1;
-    const ports = { volumes: to.volumes, disk: createVolumeDisk(), clock: { nowMs: () => nowMs++ }, newId: () => "id" };
+    const ports = {
+      volumes: to.volumes,
+      disk: createVolumeDisk(),
+      mounts: new KnownMounts(to.root),
+      clock: { nowMs: () => nowMs++ },
+      newId: () => "id",
+    };
     const store = new VolumeStore({ ...ports, clusterId: "c" });
     await store.assignRole({ volume: "data", assignment: { role: "primary" } });
     const archive = readFileSync(`${to.root}/new.tar`);
@@ -102,7 +109,13 @@ describe("an import", () => {
   test("when a volume import fails after deleting the previous data, the error says that this data was deleted", async () => {
     mountDisk(to, "size=60m");
     to.sh(`mkdir -p ${DATA}; head -c 54M /dev/zero > ${DATA}/old; head -c 20M /dev/zero > new; tar -cf new.tar new`);
-    const ports = { volumes: to.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
+    const ports = {
+      volumes: to.volumes,
+      disk: createVolumeDisk(),
+      mounts: new KnownMounts(to.root),
+      clock: { nowMs: () => 1 },
+      newId: () => "id",
+    };
     const store = new VolumeStore({ ...ports, clusterId: "c" });
     const FIRST = nextLineage("g1");
     const admit = (lineage: Lineage): Promise<unknown> =>

@@ -11,6 +11,7 @@ import { isFolderGone } from "#core/model/volumes/known-folder.ts";
 import { type InPlaceRestore, isHostPath } from "#core/protocol/cluster-backup-calls.ts";
 import { writeDurably } from "../../os/disk.ts";
 import { inspectFolder } from "../base/inspect-folder.ts";
+import { KnownMounts } from "../base/known-mounts.ts";
 import type { OperationContext, VolumeOperation } from "../base/operation.ts";
 import { runProgramOrThrow } from "../base/program.ts";
 import { isAtReserve, usedBytes } from "../base/space.ts";
@@ -30,11 +31,15 @@ const PROGRESS_INTERVAL_MS = 2_000;
 type NodeRestic = Restic<OperationContext & BackupOperationDeps>;
 
 export const inspectData: VolumeOperation<"inspectData"> = async (context, { source, knownFolders = {} }) => {
+  const mounts = new KnownMounts(context.stateDir);
   for (const [path, directory] of Object.entries(knownFolders))
-    if (isFolderGone(directory, await inspectFolder(path))) return { kind: "missing", goneFolder: path };
+    if (isFolderGone(directory, await inspectFolder(path)) || (await mounts.findMissing(path)) !== undefined)
+      return { kind: "missing", goneFolder: path };
   const exists = isHostPath(source) ? existsSync(source) : (await context.volumes.inspect(source)) !== undefined;
   if (!exists) return { kind: "missing" };
   const path = await sourcePathOf(context, source);
+  if (!isHostPath(source) && (await mounts.findMissing(path)) !== undefined)
+    return { kind: "missing", goneFolder: source };
   const stats = await stat(path);
   if (!stats.isFile() && !stats.isDirectory()) return { kind: "other" };
   const diskBytes = await usedBytes(path, context.signal);

@@ -13,14 +13,13 @@ export type FolderFacts = Omit<PlaceFacts, "writers">;
 /** A folder that cannot be read, as on a disk that was pulled, counts as missing. */
 export async function inspectFolder(path: string): Promise<FolderFacts> {
   try {
-    const [stats, root] = await Promise.all([stat(path, { bigint: true }), stat("/", { bigint: true })]);
+    const stats = await stat(path, { bigint: true });
     const isTemporary = isInMemory((await statfs(path)).type) || isTemporaryPath(await realpath(path));
     return {
       // A new directory often gets the inode of a deleted one, and those of one mkdir share their time of birth.
       directory: `inode ${stats.ino}, born ${stats.birthtimeNs}`,
       hasFiles: !stats.isDirectory() || (await hasFiles(path)),
       ...(isTemporary && { isTemporary }),
-      ...(stats.dev !== root.dev && { isOnOtherDisk: true }),
     };
   } catch {
     return { hasFiles: false };

@@ -127,6 +127,16 @@ export function emptiedError(volume: string): DavitError {
   });
 }
 
+export function unmountedError(volume: string, mountPoint: string): DavitError {
+  return new DavitError(
+    "conflict",
+    `volume ${volume} on this node has lost its disk: nothing is mounted at ${mountPoint}`,
+    {
+      hint: "mount its disk. davit status shows the other ways to get the data back",
+    },
+  );
+}
+
 function supersededError(volume: string, { role, supersededBy }: DataHistory): DavitError {
   const successor =
     supersededBy?.node === undefined ? "" : `, and the data on ${supersededBy.node} has taken its place`;

@@ -7,14 +7,17 @@ import type { PlaceFacts } from "#core/model/volumes/known-folder.ts";
 import { isHostPath } from "#core/protocol/cluster-backup-calls.ts";
 import type { EngineVolumes } from "#ports/engine-volumes.ts";
 import { unmanagedNamesOf } from "../base/check-containers.ts";
-import { type FolderFacts, inspectFolder } from "../base/inspect-folder.ts";
+import type { FolderFacts } from "../base/inspect-folder.ts";
+import type { Mounts } from "../base/known-mounts.ts";
 
 export class PlaceInspector {
   readonly #volumes: Pick<EngineVolumes, "inspect" | "containersUsing" | "containersWriting">;
+  readonly #mounts: Mounts;
   /** A file server that hangs must block one thread, and not another one with each request. */
   readonly #looks = new Map<string, Promise<FolderFacts>>();
 
-  constructor(volumes: Pick<EngineVolumes, "inspect" | "containersUsing" | "containersWriting">) {
+  constructor(volumes: Pick<EngineVolumes, "inspect" | "containersUsing" | "containersWriting">, mounts: Mounts) {
+    this.#mounts = mounts;
     this.#volumes = volumes;
   }
 
@@ -23,7 +26,7 @@ export class PlaceInspector {
     const volume = isHostPath(source) ? undefined : await this.#volumes.inspect(source);
     const path = isHostPath(source) ? source : volume && (boundPathOf(volume.options) ?? volume.path);
     if (path === undefined) return { hasFiles: false, writers: [] };
-    const look = this.#looks.get(path) ?? inspectFolder(path).finally(() => this.#looks.delete(path));
+    const look = this.#looks.get(path) ?? this.#mounts.watch(path).finally(() => this.#looks.delete(path));
     this.#looks.set(path, look);
     return { ...(await look), writers: withWriters ? await this.#writersOf(source, path) : [] };
   }

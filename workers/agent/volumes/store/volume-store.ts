@@ -19,6 +19,7 @@ import {
 import type { Clock } from "#ports/clock.ts";
 import { type EngineVolume, type EngineVolumes, isInDockerFolder } from "#ports/engine-volumes.ts";
 import { activeContainersOf, checkRemovable } from "../base/check-containers.ts";
+import type { Mounts } from "../base/known-mounts.ts";
 import { LAST_BACKUP_FILE, parseLastBackup } from "../base/last-backup.ts";
 import { DatabaseFinder } from "./find-database.ts";
 import { HistoryFiles, type VolumeData } from "./history-files.ts";
@@ -36,6 +37,7 @@ import {
   noDataFolderError,
   recreatedError,
   replacedHistory,
+  unmountedError,
 } from "./history-rules.ts";
 import { PlaceInspector } from "./inspect-places.ts";
 import { findPathsOutsideVolume } from "./outside-paths.ts";
@@ -47,6 +49,7 @@ const LAST_USED_SAVE_INTERVAL_MS = 60_000;
 export type VolumeStoreInput = {
   readonly volumes: EngineVolumes;
   readonly disk: VolumeDisk;
+  readonly mounts: Mounts;
   readonly clock: Pick<Clock, "nowMs">;
   readonly clusterId: string;
   readonly newId: () => string;
@@ -59,12 +62,13 @@ export class VolumeStore {
   readonly places: PlaceInspector;
   readonly #input: VolumeStoreInput;
   readonly #files: HistoryFiles;
+  readonly #listedPaths = new Set<string>();
   readonly #queues = new QueuesByKey(() => new SerialQueue());
 
   constructor(input: VolumeStoreInput) {
     this.#input = input;
     this.databases = new DatabaseFinder(input.volumes);
-    this.places = new PlaceInspector(input.volumes);
+    this.places = new PlaceInspector(input.volumes, input.mounts);
     this.#files = new HistoryFiles(input.disk);
   }
 
@@ -86,6 +90,7 @@ export class VolumeStore {
       const data = await this.#withLock(name, () => this.#files.read(volume));
       if (data === undefined || isDataGone(data)) continue;
       const { folder, history } = data;
+      if (await this.#isHiddenData(volume, data)) continue;
       const isUnmarked = history === undefined && (await this.#files.isUnmarked(volume));
       const marks = { ...(history && { history }), ...(isUnmarked && { unmarked: { isEmpty: folder.isEmpty } }) };
       const isTemporary = isImageVolumeName(name) || parseStagingName(name) !== undefined;
@@ -124,7 +129,10 @@ export class VolumeStore {
     if (volume === undefined || !isInDockerFolder(volume)) return undefined;
     const data = await this.#withLock(name, () => this.#files.read(volume));
     if (data === undefined) return "missing";
-    return hadHistory === true && isOtherEmptyFolder(data) ? "empty" : undefined;
+    if (hadHistory !== true) return undefined;
+    if (isOtherEmptyFolder(data)) return "empty";
+    const missingMount = await this.#input.mounts.findMissing(volume.path);
+    return missingMount === undefined ? undefined : { missingMount };
   }
 
   /** Call it before a task's container starts. Rejects with `conflict` if a volume's data is superseded or gone. */
@@ -170,6 +178,7 @@ export class VolumeStore {
     const keptBytes = await this.#prepareToKeepReplica(request);
     const digest = await this.#digestOfNextReplica(request);
     const target = await this.#withLock(request.volume, () => this.#replaceData(request, keptBytes, digest));
+    await this.#input.mounts.accept(target.path);
     await disk.emptyTrash(target);
     await volumes.remove(request.staging);
     return (await this.#open(request.keepAs))?.history === undefined ? {} : { keptAs: request.keepAs };
@@ -198,6 +207,7 @@ export class VolumeStore {
       if (hadHistory && data.history === undefined && (await this.#files.isUnmarked(volume)))
         throw recreatedError(request.volume);
       if (hadHistory && isOtherEmptyFolder(data)) throw emptiedError(request.volume);
+      if (request.assignment.role === "primary") await this.#checkMount(volume, hadHistory);
       const assigned = historyWithRole(data.history, request, this.#input.newId());
       // davit 0.2.0 saves no time of the last use, and a power failure leaves an earlier one. The files show the truth.
       const isSupersededNow = assigned.role === "stale" && (data.history?.role ?? "primary") === "primary";
@@ -208,6 +218,21 @@ export class VolumeStore {
       const isCopied = request.assignment.role === "primary" && request.assignment.isCopied === true;
       return isCopied ? await this.#countCopy(volume, { ...data, history }) : history;
     });
+  }
+
+  /** Without `hadHistory`, the volume is new here, or its owner has adopted whatever it has now. */
+  async #checkMount({ name, path }: EngineVolume, hadHistory: boolean): Promise<void> {
+    if (!hadHistory) await this.#input.mounts.accept(path);
+    const { missingMount } = await this.#input.mounts.watch(path);
+    if (missingMount !== undefined) throw unmountedError(name, missingMount);
+  }
+
+  /** Whether the files are those that the volume's disk used to hide. The first listing also notes that disk. */
+  async #isHiddenData({ path }: EngineVolume, { history }: VolumeData): Promise<boolean> {
+    if ((history?.role ?? "primary") !== "primary") return false;
+    if (history !== undefined && !this.#listedPaths.has(path)) await this.#input.mounts.watch(path);
+    this.#listedPaths.add(path);
+    return (await this.#input.mounts.findMissing(path)) !== undefined;
   }
 
   /**
