@@ -39,7 +39,8 @@ export type KnownFolder = {
 /** Why a task does not start. `source` is a host's path, or a volume's name. */
 export type DataObstacle = {
   readonly kind: "folder_gone" | "volume_gone" | "other_writer";
-  readonly source: string; /** Set if the path has other files in place of the data. */
+  readonly source: string;
+  /** Set if the path has other files in place of the data. */
   readonly hasOtherFiles?: true;
 };
 

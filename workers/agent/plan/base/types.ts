@@ -347,9 +347,9 @@ export type Operation = { readonly resourceKey: string; readonly taskId?: TaskId
 );
 export type Pool = Operation["pool"];
 
-/** The result of an operation. */
 export type DataWait = { readonly obstacle: DataObstacle; readonly reason: string };
 
+/** The result of an operation. */
 export type Outcome =
   | {
       readonly ok: true;
