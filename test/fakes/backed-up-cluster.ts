@@ -3,16 +3,16 @@
 
 import { expect } from "vitest";
 import { type ClusterData, clusterDataOf } from "#core/backups/cluster/data.ts";
-import { newCodeIn } from "#core/commands/backups/cluster/new-code.ts";
-import { type BackupChange, changeBackup, requestBackup } from "#core/commands/backups/cluster/settings.ts";
-import { withUpdateBackup } from "#core/commands/backups/cluster/update-backups.ts";
+import { type BackupChange, changeBackup, requestBackup } from "#core/commands/backups/cluster-settings.ts";
+import { newCodeIn } from "#core/commands/backups/new-code.ts";
+import { withUpdateBackup } from "#core/commands/backups/update-backups.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
 import {
   type DataRollbackRequest,
   type DataRollbackResult,
   requestDataRollback,
-} from "#core/commands/stacks/data-rollback/request.ts";
+} from "#core/commands/stacks/data-rollback-request.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { ClusterBackup } from "#core/model/cluster/cluster-backup.ts";

@@ -1,7 +1,7 @@
 // Defines what the API needs for the backups of the whole cluster, besides the state.
 
-import type { NewCode } from "#core/commands/backups/cluster/new-code.ts";
-import type { BackupAttempt } from "#core/commands/backups/cluster/update-backups.ts";
+import type { NewCode } from "#core/commands/backups/new-code.ts";
+import type { BackupAttempt } from "#core/commands/backups/update-backups.ts";
 import type { DataFacts, RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
 import type { Node } from "#core/model/records.ts";
 import type { BackupProgress, Snapshot } from "#core/model/volumes/volume-backup.ts";

@@ -8,7 +8,7 @@ import { linkedGroupOf, type MomentResult, stackMomentWarnings } from "#core/bac
 import { writtenByOf } from "#core/backups/written-by.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
-import type { PlannedData, StackPlan } from "#core/commands/backups/cluster/plan-run.ts";
+import type { PlannedData, StackPlan } from "#core/commands/backups/cluster-run-plan.ts";
 import { backupHooksOf } from "#core/commands/volumes/volume-settings.ts";
 import type { ClusterBackup, DataFacts, DataName, SavedData, StackEntry } from "#core/model/cluster/cluster-backup.ts";
 import type { Node } from "#core/model/records.ts";

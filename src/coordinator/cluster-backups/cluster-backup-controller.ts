@@ -13,7 +13,7 @@ import {
   type Obstacle,
   planStack,
   type StackPlan,
-} from "#core/commands/backups/cluster/plan-run.ts";
+} from "#core/commands/backups/cluster-run-plan.ts";
 import {
   finishRun,
   isVerificationDue,
@@ -21,7 +21,7 @@ import {
   recordStack,
   type RunRef,
   startDueRun,
-} from "#core/commands/backups/cluster/run-results.ts";
+} from "#core/commands/backups/cluster-run-results.ts";
 import type { CommandContext, Update } from "#core/commands/base/command.ts";
 import { isRehearsal } from "#core/facts/cluster/rebuild.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";

@@ -5,8 +5,8 @@ import { clusterBackupOf, entriesOf, snapshotsOf } from "#core/backups/cluster/e
 import { accessError } from "#core/backups/cluster/login.ts";
 import { INDEX_LABEL, neededSnapshots } from "#core/backups/cluster/repository.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { chooseIndexNode } from "#core/commands/backups/cluster/plan-run.ts";
-import { updateSnapshotsOf } from "#core/commands/backups/cluster/update-backups.ts";
+import { chooseIndexNode } from "#core/commands/backups/cluster-run-plan.ts";
+import { updateSnapshotsOf } from "#core/commands/backups/update-backups.ts";
 import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import type { RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";

@@ -10,8 +10,8 @@ import {
   findObstacle,
   imagesToFetch,
   nextStage,
-} from "#core/commands/stacks/data-rollback/stages.ts";
-import { keptNameOf, recordItem, recordSwaps, swapActionOf } from "#core/commands/stacks/data-rollback/swap.ts";
+} from "#core/commands/stacks/data-rollback-stages.ts";
+import { keptNameOf, recordItem, recordSwaps, swapActionOf } from "#core/commands/stacks/data-rollback-swap.ts";
 import { dataRollbacksOf, isUnfinished } from "#core/facts/cluster/data-rollbacks.ts";
 import { describeItem } from "#core/facts/cluster/rebuild.ts";
 import { stagingIdOf } from "#core/facts/volumes/staging-volumes.ts";

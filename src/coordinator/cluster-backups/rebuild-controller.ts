@@ -4,7 +4,7 @@
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
 import { IMAGE_LABEL } from "#core/backups/cluster/repository.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { chooseIndexNode, nodeObstacle } from "#core/commands/backups/cluster/plan-run.ts";
+import { chooseIndexNode, nodeObstacle } from "#core/commands/backups/cluster-run-plan.ts";
 import { rebuildOf } from "#core/facts/cluster/rebuild.ts";
 import { isWithin } from "#core/facts/volumes/host-folders.ts";
 import type { ClusterBackup } from "#core/model/cluster/cluster-backup.ts";

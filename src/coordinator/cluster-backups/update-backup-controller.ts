@@ -4,7 +4,6 @@
 import { clusterBackupOf, snapshotsOf } from "#core/backups/cluster/entries.ts";
 import { hasOtherWriter, INDEX_LABEL } from "#core/backups/cluster/repository.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import type { NewCode } from "#core/commands/backups/cluster/new-code.ts";
 import {
   chooseIndexNode,
   dataByStack,
@@ -12,8 +11,9 @@ import {
   isStillValid,
   planStack,
   type StackPlan,
-} from "#core/commands/backups/cluster/plan-run.ts";
-import { type BackupAttempt, hasSameVersions } from "#core/commands/backups/cluster/update-backups.ts";
+} from "#core/commands/backups/cluster-run-plan.ts";
+import type { NewCode } from "#core/commands/backups/new-code.ts";
+import { type BackupAttempt, hasSameVersions } from "#core/commands/backups/update-backups.ts";
 import { servicesOfStack } from "#core/facts/cluster/deployments.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { ClusterBackup, StackEntry } from "#core/model/cluster/cluster-backup.ts";

@@ -11,9 +11,9 @@ import {
   writerIdOf,
 } from "#core/backups/cluster/repository.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import { imagesToSave } from "#core/commands/backups/cluster/plan-run.ts";
-import { prepareIndex, type RunRef } from "#core/commands/backups/cluster/run-results.ts";
-import { expireUpdateBackups, updateSnapshotsOf } from "#core/commands/backups/cluster/update-backups.ts";
+import { imagesToSave } from "#core/commands/backups/cluster-run-plan.ts";
+import { prepareIndex, type RunRef } from "#core/commands/backups/cluster-run-results.ts";
+import { expireUpdateBackups, updateSnapshotsOf } from "#core/commands/backups/update-backups.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { ClusterBackup, ListedSnapshot, SavedImage } from "#core/model/cluster/cluster-backup.ts";
 import { blobsOf, shortReference, type StoredImage } from "#core/model/services/image.ts";

@@ -1,7 +1,7 @@
 // Finds the stacks that a rollback of their data has kept stopped for longer than it should. Pure.
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
-import { waitReasonOf } from "../commands/stacks/data-rollback/stages.ts";
+import { waitReasonOf } from "../commands/stacks/data-rollback-stages.ts";
 import { dataRollbacksOf, forbidsTasks } from "../facts/cluster/data-rollbacks.ts";
 import { servicesOfStack } from "../facts/cluster/deployments.ts";
 import type { World } from "../model/world.ts";

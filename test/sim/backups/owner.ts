@@ -3,7 +3,7 @@
 
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { changeBackup, requestBackup } from "#core/commands/backups/cluster/settings.ts";
+import { changeBackup, requestBackup } from "#core/commands/backups/cluster-settings.ts";
 import { addImage } from "#core/commands/images/images.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";

@@ -12,7 +12,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a rollback of data does not wait for the tasks of a lost node that is back",
-    test: { file: "test/core/commands/stacks/data-rollback/request.test.ts", title: "only after its tasks have ended" },
+    test: { file: "test/core/commands/stacks/data-rollback-request.test.ts", title: "only after its tasks have ended" },
     in: "swapActionOf",
     find: "isStoredAsLost(state, item.nodeId) || remainingTasks(state, rollback).length > 0",
     replace: "false",

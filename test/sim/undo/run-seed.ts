@@ -8,7 +8,7 @@ import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
 import { dangersOf } from "#core/base/dangers.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { Command } from "#core/commands/base/command.ts";
-import { requestDataRollback } from "#core/commands/stacks/data-rollback/request.ts";
+import { requestDataRollback } from "#core/commands/stacks/data-rollback-request.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { guardDataRollbacks } from "#core/commands/stacks/guard-data-rollbacks.ts";
 import { recordDeployments } from "#core/commands/stacks/record-deployment.ts";

@@ -5,14 +5,14 @@ import { type ClusterData, clusterDataOf } from "#core/backups/cluster/data.ts";
 import { isTooLarge } from "#core/backups/cluster/entries.ts";
 import { LEFT_OUT } from "#core/backups/cluster/left-out.ts";
 import { loginVariables } from "#core/backups/cluster/login.ts";
-import { imagesToSave } from "#core/commands/backups/cluster/plan-run.ts";
+import { imagesToSave } from "#core/commands/backups/cluster-run-plan.ts";
 import {
   type BackupChange,
   changeBackup,
   checkRepositorySettings,
   endBackups,
   requestBackup,
-} from "#core/commands/backups/cluster/settings.ts";
+} from "#core/commands/backups/cluster-settings.ts";
 import { type ClusterBackup, type DataFacts, DEFAULT_SCHEDULE } from "#core/model/cluster/cluster-backup.ts";
 import { startRebuild } from "#core/restore/rebuild/steps.ts";
 import { rebuildView } from "#core/restore/rebuild/view.ts";

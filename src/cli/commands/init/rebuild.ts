@@ -6,7 +6,7 @@ import type { RebuildView } from "#contract/cluster/backups.ts";
 import { loginVariables } from "#core/backups/cluster/login.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
-import { checkRepositorySettings } from "#core/commands/backups/cluster/settings.ts";
+import { checkRepositorySettings } from "#core/commands/backups/cluster-settings.ts";
 import { describeItem } from "#core/facts/cluster/rebuild.ts";
 import { explainItem } from "#core/problems/cluster-backups.ts";
 import { DOCKER_FOLDER, type NewHost, type Successors } from "#core/restore/rebuild/successors.ts";

@@ -7,7 +7,7 @@ import { LEFT_OUT } from "../../backups/cluster/left-out.ts";
 import { byName } from "../../base/compare.ts";
 import { DavitError, reasonOf } from "../../base/errors.ts";
 import { isActiveToken } from "../../commands/access/tokens.ts";
-import { versionsForNewTasks } from "../../commands/backups/cluster/plan-run.ts";
+import { versionsForNewTasks } from "../../commands/backups/cluster-run-plan.ts";
 import { ChangeSet } from "../../commands/base/change-set.ts";
 import { type Command, type CommandContext, eventOf, outcomeOf } from "../../commands/base/command.ts";
 import { imageUses } from "../../commands/images/images.ts";

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { EXIT } from "#cli/base/exit-codes.ts";
 import { readRepositoryLogin } from "#cli/operations/volumes/repository-login.ts";
-import { endBackups } from "#core/commands/backups/cluster/settings.ts";
+import { endBackups } from "#core/commands/backups/cluster-settings.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { serve } from "#test/api/serving.ts";
 import { Harness, type HarnessOptions } from "#test/cli/harness.ts";

@@ -5,7 +5,7 @@ import { EXIT } from "#cli/base/exit-codes.ts";
 import { backupOption } from "#cli/operations/deploy/update-backup.ts";
 import type { UpdateBackupView } from "#contract/services/data-rollbacks.ts";
 import { volumeWrittenBy } from "#core/backups/written-by.ts";
-import { expireUpdateBackups, updateSnapshotsOf } from "#core/commands/backups/cluster/update-backups.ts";
+import { expireUpdateBackups, updateSnapshotsOf } from "#core/commands/backups/update-backups.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
 import { dataRollbackOf } from "#core/facts/cluster/data-rollbacks.ts";
 import { volumeByName } from "#core/model/world.ts";

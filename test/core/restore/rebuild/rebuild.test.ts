@@ -1,7 +1,7 @@
 // Tests the state of a cluster that is rebuilt from its backup, from the index to the end of the rebuild.
 
 import { describe, expect, test } from "vitest";
-import { changeBackup, requestBackup } from "#core/commands/backups/cluster/settings.ts";
+import { changeBackup, requestBackup } from "#core/commands/backups/cluster-settings.ts";
 import { backupReadiness, nextDueMs, startDueBackups } from "#core/commands/backups/due-backups.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
 import { specOf } from "#core/facts/services/current-version.ts";

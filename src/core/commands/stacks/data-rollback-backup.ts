@@ -1,17 +1,17 @@
 // Decides to which backup a rollback of data returns, or that an earlier request has already done the same. Pure.
 
-import { clusterBackupOf, snapshotsOf } from "../../../backups/cluster/entries.ts";
-import { isSameSnapshot } from "../../../backups/volume-backups.ts";
-import { DavitError } from "../../../base/errors.ts";
-import { formatUtcMinute } from "../../../base/format-time.ts";
-import { dataRollbackOf, isUnfinished, rollingBackError } from "../../../facts/cluster/data-rollbacks.ts";
-import type { History } from "../../../facts/cluster/deployments.ts";
-import { backupToReturnTo, type PlacedBackup, updateBackupsOf } from "../../../facts/cluster/update-backups.ts";
-import { hasNewerVolumeAgain, hasReturnedData } from "../../../facts/stacks/returned-data.ts";
-import { plainPath } from "../../../facts/volumes/local-data.ts";
-import type { ClusterBackup, StackEntry } from "../../../model/cluster/cluster-backup.ts";
-import type { DataRollback } from "../../../model/cluster/data-rollback.ts";
-import type { State } from "../../../model/world.ts";
+import { clusterBackupOf, snapshotsOf } from "../../backups/cluster/entries.ts";
+import { isSameSnapshot } from "../../backups/volume-backups.ts";
+import { DavitError } from "../../base/errors.ts";
+import { formatUtcMinute } from "../../base/format-time.ts";
+import { dataRollbackOf, isUnfinished, rollingBackError } from "../../facts/cluster/data-rollbacks.ts";
+import type { History } from "../../facts/cluster/deployments.ts";
+import { backupToReturnTo, type PlacedBackup, updateBackupsOf } from "../../facts/cluster/update-backups.ts";
+import { hasNewerVolumeAgain, hasReturnedData } from "../../facts/stacks/returned-data.ts";
+import { plainPath } from "../../facts/volumes/local-data.ts";
+import type { ClusterBackup, StackEntry } from "../../model/cluster/cluster-backup.ts";
+import type { DataRollback } from "../../model/cluster/data-rollback.ts";
+import type { State } from "../../model/world.ts";
 
 export type BackupWish = {
   readonly stack: string;

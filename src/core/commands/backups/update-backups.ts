@@ -1,31 +1,21 @@
 // Records the backup before an update in the commit of that update, with the deployment that has written the data. So a
 // record always means that new code has followed it. Pure.
 
-import { clusterBackupOf, snapshotsOf, updateEntriesOf } from "../../../backups/cluster/entries.ts";
-import { deepEqual } from "../../../base/canonical.ts";
-import { dataRollbackOf, dataRollbacksOf, isUnfinished } from "../../../facts/cluster/data-rollbacks.ts";
-import {
-  deploymentsByStack,
-  deploymentsOf,
-  type History,
-  servicesOfStack,
-} from "../../../facts/cluster/deployments.ts";
-import {
-  backupToReturnTo,
-  KEPT_MS,
-  keptUpdateBackups,
-  updateBackupsOf,
-} from "../../../facts/cluster/update-backups.ts";
-import { clusterOf, putCluster } from "../../../facts/nodes/nodes.ts";
-import { isInProgress } from "../../../facts/services/rollouts.ts";
-import { currentHistoryOf, historyChanges } from "../../../facts/stacks/deployment-history.ts";
-import { mayHaveNewerDataAgain } from "../../../facts/stacks/returned-data.ts";
-import type { StackEntry } from "../../../model/cluster/cluster-backup.ts";
-import type { DeployedService, UpdateBackup } from "../../../model/deployment.ts";
-import { stateAfter } from "../../../model/draft-state.ts";
-import type { Change } from "../../../model/records.ts";
-import type { State } from "../../../model/world.ts";
-import { type CommandContext, type CommandOutcome, eventOf, outcomeOf, type Update } from "../../base/command.ts";
+import { clusterBackupOf, snapshotsOf, updateEntriesOf } from "../../backups/cluster/entries.ts";
+import { deepEqual } from "../../base/canonical.ts";
+import { dataRollbackOf, dataRollbacksOf, isUnfinished } from "../../facts/cluster/data-rollbacks.ts";
+import { deploymentsByStack, deploymentsOf, type History, servicesOfStack } from "../../facts/cluster/deployments.ts";
+import { backupToReturnTo, KEPT_MS, keptUpdateBackups, updateBackupsOf } from "../../facts/cluster/update-backups.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
+import { isInProgress } from "../../facts/services/rollouts.ts";
+import { currentHistoryOf, historyChanges } from "../../facts/stacks/deployment-history.ts";
+import { mayHaveNewerDataAgain } from "../../facts/stacks/returned-data.ts";
+import type { StackEntry } from "../../model/cluster/cluster-backup.ts";
+import type { DeployedService, UpdateBackup } from "../../model/deployment.ts";
+import { stateAfter } from "../../model/draft-state.ts";
+import type { Change } from "../../model/records.ts";
+import type { State } from "../../model/world.ts";
+import { type CommandContext, type CommandOutcome, eventOf, outcomeOf, type Update } from "../base/command.ts";
 import { isSameCode, type NewCode } from "./new-code.ts";
 
 /** A backup that the coordinator is making, or has made, for an update that is not committed yet. It is not stored. */

@@ -1,7 +1,7 @@
 // Tests which backup a rollback of data uses after a sequence of updates, and how long such backups are kept.
 
 import { describe, expect, test } from "vitest";
-import { expireUpdateBackups, updateSnapshotsOf } from "#core/commands/backups/cluster/update-backups.ts";
+import { expireUpdateBackups, updateSnapshotsOf } from "#core/commands/backups/update-backups.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { createOneOffFromTemplate } from "#core/commands/stacks/one-off.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";

@@ -1,23 +1,23 @@
 // Decides what a run of the cluster's backup does next: which stack has its turn, what it saves, and which node writes
 // the index. Pure.
 
-import { type ClusterData, clusterDataOf, lastingServices, stackOf } from "../../../backups/cluster/data.ts";
-import { entriesOf } from "../../../backups/cluster/entries.ts";
-import { byName } from "../../../base/compare.ts";
-import { dataRollbackOf, forbidsTasks } from "../../../facts/cluster/data-rollbacks.ts";
-import { describeItem, rebuildOf } from "../../../facts/cluster/rebuild.ts";
-import { mainSiteNodes } from "../../../facts/nodes/sites.ts";
-import { currentRolloutOf, isInProgress, isPaused, lastGoodVersion } from "../../../facts/services/rollouts.ts";
-import { volumeBlockReason } from "../../../facts/volumes/blocked-volumes.ts";
-import { isDataMissing, pinOf } from "../../../facts/volumes/copies.ts";
-import { transferOf } from "../../../facts/volumes/volume-transfers.ts";
-import type { ClusterBackup, StackEntry } from "../../../model/cluster/cluster-backup.ts";
-import { nodeSupports } from "../../../model/features.ts";
-import type { Node, Service } from "../../../model/records.ts";
-import type { StoredImage } from "../../../model/services/image.ts";
-import { parseRepository } from "../../../model/volumes/backup-repository.ts";
-import { type State, versionKey, type World } from "../../../model/world.ts";
-import { imageUses } from "../../images/images.ts";
+import { type ClusterData, clusterDataOf, lastingServices, stackOf } from "../../backups/cluster/data.ts";
+import { entriesOf } from "../../backups/cluster/entries.ts";
+import { byName } from "../../base/compare.ts";
+import { dataRollbackOf, forbidsTasks } from "../../facts/cluster/data-rollbacks.ts";
+import { describeItem, rebuildOf } from "../../facts/cluster/rebuild.ts";
+import { mainSiteNodes } from "../../facts/nodes/sites.ts";
+import { currentRolloutOf, isInProgress, isPaused, lastGoodVersion } from "../../facts/services/rollouts.ts";
+import { volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
+import { isDataMissing, pinOf } from "../../facts/volumes/copies.ts";
+import { transferOf } from "../../facts/volumes/volume-transfers.ts";
+import type { ClusterBackup, StackEntry } from "../../model/cluster/cluster-backup.ts";
+import { nodeSupports } from "../../model/features.ts";
+import type { Node, Service } from "../../model/records.ts";
+import type { StoredImage } from "../../model/services/image.ts";
+import { parseRepository } from "../../model/volumes/backup-repository.ts";
+import { type State, versionKey, type World } from "../../model/world.ts";
+import { imageUses } from "../images/images.ts";
 
 /** Most deployments and moves end sooner, and the other stacks wait for the index meanwhile. */
 export const MAX_WAIT_MS = 600_000;

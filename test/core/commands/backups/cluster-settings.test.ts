@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { loginVariables } from "#core/backups/cluster/login.ts";
-import { changeBackup, endBackups, requestBackup } from "#core/commands/backups/cluster/settings.ts";
+import { changeBackup, endBackups, requestBackup } from "#core/commands/backups/cluster-settings.ts";
 import { BackedUpCluster, on } from "#test/fakes/backed-up-cluster.ts";
 
 const SFTP = { repository: "sftp:ann@nas.example:/backups", login: loginVariables({ sshKey: "key" }) };

@@ -1,23 +1,23 @@
 // Defines the command that requests a rollback of a stack with its data. It only checks and records the request:
 // nothing stops until the backup has arrived. Pure.
 
-import { type Danger, DavitError } from "../../../base/errors.ts";
-import { formatUtcMinute } from "../../../base/format-time.ts";
-import { asId } from "../../../base/ids.ts";
-import { optionalField } from "../../../base/optional-field.ts";
-import { currentHistoryOf } from "../../../facts/stacks/deployment-history.ts";
-import { plainPath } from "../../../facts/volumes/local-data.ts";
-import type { StackEntry } from "../../../model/cluster/cluster-backup.ts";
-import type { DataRollback } from "../../../model/cluster/data-rollback.ts";
-import { stateAfter } from "../../../model/draft-state.ts";
-import type { State, World } from "../../../model/world.ts";
-import { type Command, eventOf, outcomeOf, unchanged } from "../../base/command.ts";
-import { REPLACED_ID_CHARS } from "../../volumes/replaced-data.ts";
-import type { DeployResult } from "../deploy-stack.ts";
-import { returnWithData } from "../rollback-stack.ts";
-import { type BackupWish, chooseBackup, findSameRollback, refusal } from "./choose-backup.ts";
-import { chooseData, type ChosenData } from "./choose-data.ts";
-import { findObstacle, putRollback } from "./stages.ts";
+import { type Danger, DavitError } from "../../base/errors.ts";
+import { formatUtcMinute } from "../../base/format-time.ts";
+import { asId } from "../../base/ids.ts";
+import { optionalField } from "../../base/optional-field.ts";
+import { currentHistoryOf } from "../../facts/stacks/deployment-history.ts";
+import { plainPath } from "../../facts/volumes/local-data.ts";
+import type { StackEntry } from "../../model/cluster/cluster-backup.ts";
+import type { DataRollback } from "../../model/cluster/data-rollback.ts";
+import { stateAfter } from "../../model/draft-state.ts";
+import type { State, World } from "../../model/world.ts";
+import { type Command, eventOf, outcomeOf, unchanged } from "../base/command.ts";
+import { REPLACED_ID_CHARS } from "../volumes/replaced-data.ts";
+import { type BackupWish, chooseBackup, findSameRollback, refusal } from "./data-rollback-backup.ts";
+import { chooseData, type ChosenData } from "./data-rollback-items.ts";
+import { findObstacle, putRollback } from "./data-rollback-stages.ts";
+import type { DeployResult } from "./deploy-stack.ts";
+import { returnWithData } from "./rollback-stack.ts";
 
 export type DataRollbackRequest = BackupWish & {
   /** The backup of the plan to which the user has agreed. */

@@ -1,7 +1,7 @@
 // Tests which changes let new code at a stack's data, so that the stack is backed up first.
 
 import { expect, test } from "vitest";
-import { endBackups } from "#core/commands/backups/cluster/settings.ts";
+import { endBackups } from "#core/commands/backups/cluster-settings.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { createOneOff, createOneOffFromTemplate } from "#core/commands/stacks/one-off.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";

@@ -2,8 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
-import { endBackups } from "#core/commands/backups/cluster/settings.ts";
-import { requestDataRollback } from "#core/commands/stacks/data-rollback/request.ts";
+import { endBackups } from "#core/commands/backups/cluster-settings.ts";
+import { requestDataRollback } from "#core/commands/stacks/data-rollback-request.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
 import { moveVolume, resolveImportTarget } from "#core/commands/volumes/volume-transfers.ts";

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
-import { chooseIndexNode, dataByStack, isStillValid, planStack } from "#core/commands/backups/cluster/plan-run.ts";
+import { chooseIndexNode, dataByStack, isStillValid, planStack } from "#core/commands/backups/cluster-run-plan.ts";
 import {
   finishRun,
   isVerificationDue,
@@ -10,8 +10,8 @@ import {
   recordRepositoryVerified,
   recordStack,
   startDueRun,
-} from "#core/commands/backups/cluster/run-results.ts";
-import { requestBackup } from "#core/commands/backups/cluster/settings.ts";
+} from "#core/commands/backups/cluster-run-results.ts";
+import { requestBackup } from "#core/commands/backups/cluster-settings.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { FIRST_PROTOCOL } from "#core/model/features.ts";
 import { BackedUpCluster, composeStack, on, REPOSITORY } from "#test/fakes/backed-up-cluster.ts";

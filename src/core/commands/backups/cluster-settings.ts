@@ -1,25 +1,21 @@
 // Defines the commands that set, end and request the backups of the whole cluster. Pure.
 
-import { type ClusterData, clusterDataOf, lastingServices, namesOf, stackOf } from "../../../backups/cluster/data.ts";
-import { clusterBackupOf } from "../../../backups/cluster/entries.ts";
-import { LEFT_OUT } from "../../../backups/cluster/left-out.ts";
-import { closestMatch } from "../../../base/closest-match.ts";
-import { DavitError, reasonOf } from "../../../base/errors.ts";
-import { isRehearsal, REHEARSAL_REASON } from "../../../facts/cluster/rebuild.ts";
-import { clusterOf, putCluster } from "../../../facts/nodes/nodes.ts";
-import { isWithin } from "../../../facts/volumes/host-folders.ts";
-import { plainPath } from "../../../facts/volumes/local-data.ts";
-import {
-  type ClusterBackup,
-  DEFAULT_SCHEDULE,
-  type RepositorySettings,
-} from "../../../model/cluster/cluster-backup.ts";
-import type { EventDraft } from "../../../model/records.ts";
-import type { JobSchedule } from "../../../model/services/job.ts";
-import { parseRepository, REPOSITORY_FORMS, S3_KEY_VARIABLES } from "../../../model/volumes/backup-repository.ts";
-import { SSH_KEY_VARIABLE } from "../../../model/volumes/volume-backup.ts";
-import type { State } from "../../../model/world.ts";
-import { type Command, type CommandContext, type CommandOutcome, eventOf, outcomeOf } from "../../base/command.ts";
+import { type ClusterData, clusterDataOf, lastingServices, namesOf, stackOf } from "../../backups/cluster/data.ts";
+import { clusterBackupOf } from "../../backups/cluster/entries.ts";
+import { LEFT_OUT } from "../../backups/cluster/left-out.ts";
+import { closestMatch } from "../../base/closest-match.ts";
+import { DavitError, reasonOf } from "../../base/errors.ts";
+import { isRehearsal, REHEARSAL_REASON } from "../../facts/cluster/rebuild.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
+import { isWithin } from "../../facts/volumes/host-folders.ts";
+import { plainPath } from "../../facts/volumes/local-data.ts";
+import { type ClusterBackup, DEFAULT_SCHEDULE, type RepositorySettings } from "../../model/cluster/cluster-backup.ts";
+import type { EventDraft } from "../../model/records.ts";
+import type { JobSchedule } from "../../model/services/job.ts";
+import { parseRepository, REPOSITORY_FORMS, S3_KEY_VARIABLES } from "../../model/volumes/backup-repository.ts";
+import { SSH_KEY_VARIABLE } from "../../model/volumes/volume-backup.ts";
+import type { State } from "../../model/world.ts";
+import { type Command, type CommandContext, type CommandOutcome, eventOf, outcomeOf } from "../base/command.ts";
 
 const PREFIX = "cannot back up the cluster";
 

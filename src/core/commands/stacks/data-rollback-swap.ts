@@ -1,22 +1,22 @@
 // Decides and records the exchange of each piece of data in a rollback. A named volume gets its data through a transfer,
 // like any restore. If that ends without success, the backup is fetched again. Pure.
 
-import { idSourceFrom } from "../../../base/ids.ts";
-import { clusterOf, isStoredAsLost, putCluster } from "../../../facts/nodes/nodes.ts";
-import { pinOf } from "../../../facts/volumes/copies.ts";
-import { isWithin } from "../../../facts/volumes/host-folders.ts";
-import { knownFoldersOf, withKnownFolders } from "../../../facts/volumes/known-folders.ts";
-import { volumeExists } from "../../../facts/volumes/removed-volumes.ts";
-import { transferOf } from "../../../facts/volumes/volume-transfers.ts";
-import type { DataRollback, RollbackItem } from "../../../model/cluster/data-rollback.ts";
-import { stateAfter } from "../../../model/draft-state.ts";
-import type { Change } from "../../../model/records.ts";
-import type { KnownFolder } from "../../../model/volumes/known-folder.ts";
-import type { State, World } from "../../../model/world.ts";
-import { ChangeSet } from "../../base/change-set.ts";
-import { outcomeOf, type Update } from "../../base/command.ts";
-import { recordReplacedData, replacedDataName } from "../../volumes/replaced-data.ts";
-import { isGivenUp, putRollback, remainingTasks, updateRollback } from "./stages.ts";
+import { idSourceFrom } from "../../base/ids.ts";
+import { clusterOf, isStoredAsLost, putCluster } from "../../facts/nodes/nodes.ts";
+import { pinOf } from "../../facts/volumes/copies.ts";
+import { isWithin } from "../../facts/volumes/host-folders.ts";
+import { knownFoldersOf, withKnownFolders } from "../../facts/volumes/known-folders.ts";
+import { volumeExists } from "../../facts/volumes/removed-volumes.ts";
+import { transferOf } from "../../facts/volumes/volume-transfers.ts";
+import type { DataRollback, RollbackItem } from "../../model/cluster/data-rollback.ts";
+import { stateAfter } from "../../model/draft-state.ts";
+import type { Change } from "../../model/records.ts";
+import type { KnownFolder } from "../../model/volumes/known-folder.ts";
+import type { State, World } from "../../model/world.ts";
+import { ChangeSet } from "../base/change-set.ts";
+import { outcomeOf, type Update } from "../base/command.ts";
+import { recordReplacedData, replacedDataName } from "../volumes/replaced-data.ts";
+import { isGivenUp, putRollback, remainingTasks, updateRollback } from "./data-rollback-stages.ts";
 
 /** `fetch` and `swap` are calls to the item's node. `record` only changes the state, with `recordSwaps`. */
 export type SwapAction = "fetch" | "swap" | "record" | "none";

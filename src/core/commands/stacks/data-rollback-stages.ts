@@ -1,28 +1,28 @@
 // Takes a rollback of data from one stage to the next. Once the services have their earlier versions there is no way
 // back, so that no task ever runs on a mixture: the stack stays stopped until all of its data is exchanged. Pure.
 
-import { DavitError } from "../../../base/errors.ts";
-import { formatUtcMinute } from "../../../base/format-time.ts";
-import { optionalField } from "../../../base/optional-field.ts";
-import { dataRollbackOf, dataRollbacksOf, forbidsTasks, isUnfinished } from "../../../facts/cluster/data-rollbacks.ts";
-import { deploymentsOf, servicesOfStack } from "../../../facts/cluster/deployments.ts";
-import { describeItem } from "../../../facts/cluster/rebuild.ts";
-import { type PlacedBackup, updateBackupsOf } from "../../../facts/cluster/update-backups.ts";
-import { clusterOf, isStoredAsLost, putCluster } from "../../../facts/nodes/nodes.ts";
-import { MAX_ROLLBACK_WAIT_MS } from "../../../facts/services/dependencies.ts";
-import { hasReleasedResources, isCompleted, taskName } from "../../../facts/services/tasks.ts";
-import { currentHistoryOf, historyChanges } from "../../../facts/stacks/deployment-history.ts";
-import { volumeBlockReason } from "../../../facts/volumes/blocked-volumes.ts";
-import { dataNodesOf, pinOf } from "../../../facts/volumes/copies.ts";
-import { transferOf } from "../../../facts/volumes/volume-transfers.ts";
-import type { DataRollback, RollbackItem } from "../../../model/cluster/data-rollback.ts";
-import { stateAfter } from "../../../model/draft-state.ts";
-import type { Change, Task } from "../../../model/records.ts";
-import { desiredReplicas, isRunSkipped } from "../../../model/scale.ts";
-import { isJobMode } from "../../../model/services/service-spec.ts";
-import { type State, versionKey, type World } from "../../../model/world.ts";
-import { imagesFor, type NodeImage } from "../../backups/cluster/new-code.ts";
-import { nodeObstacle, type Obstacle } from "../../backups/cluster/plan-run.ts";
+import { DavitError } from "../../base/errors.ts";
+import { formatUtcMinute } from "../../base/format-time.ts";
+import { optionalField } from "../../base/optional-field.ts";
+import { dataRollbackOf, dataRollbacksOf, forbidsTasks, isUnfinished } from "../../facts/cluster/data-rollbacks.ts";
+import { deploymentsOf, servicesOfStack } from "../../facts/cluster/deployments.ts";
+import { describeItem } from "../../facts/cluster/rebuild.ts";
+import { type PlacedBackup, updateBackupsOf } from "../../facts/cluster/update-backups.ts";
+import { clusterOf, isStoredAsLost, putCluster } from "../../facts/nodes/nodes.ts";
+import { MAX_ROLLBACK_WAIT_MS } from "../../facts/services/dependencies.ts";
+import { hasReleasedResources, isCompleted, taskName } from "../../facts/services/tasks.ts";
+import { currentHistoryOf, historyChanges } from "../../facts/stacks/deployment-history.ts";
+import { volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
+import { dataNodesOf, pinOf } from "../../facts/volumes/copies.ts";
+import { transferOf } from "../../facts/volumes/volume-transfers.ts";
+import type { DataRollback, RollbackItem } from "../../model/cluster/data-rollback.ts";
+import { stateAfter } from "../../model/draft-state.ts";
+import type { Change, Task } from "../../model/records.ts";
+import { desiredReplicas, isRunSkipped } from "../../model/scale.ts";
+import { isJobMode } from "../../model/services/service-spec.ts";
+import { type State, versionKey, type World } from "../../model/world.ts";
+import { nodeObstacle, type Obstacle } from "../backups/cluster-run-plan.ts";
+import { imagesFor, type NodeImage } from "../backups/new-code.ts";
 import {
   type CommandContext,
   type CommandOutcome,
@@ -30,8 +30,8 @@ import {
   outcomeOf,
   unchanged,
   type Update,
-} from "../../base/command.ts";
-import { returnWithData } from "../rollback-stack.ts";
+} from "../base/command.ts";
+import { returnWithData } from "./rollback-stack.ts";
 
 /** Also drops the records of stacks that are gone. */
 export function putRollback(state: State, rollback: DataRollback): Change {

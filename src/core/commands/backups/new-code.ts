@@ -1,23 +1,23 @@
 // Decides whether a change lets new code touch a stack's data, so that the stack is backed up first. Pure.
 
-import { imageRequestOf } from "../../../assignments/move-images.ts";
-import { clusterBackupOf } from "../../../backups/cluster/entries.ts";
-import { canonicalJson } from "../../../base/canonical.ts";
-import type { NodeId } from "../../../base/ids.ts";
-import { servicesOfStack } from "../../../facts/cluster/deployments.ts";
-import { isRehearsal } from "../../../facts/cluster/rebuild.ts";
-import { servicesAwaiting } from "../../../facts/services/completion.ts";
-import { currentVersion } from "../../../facts/services/current-version.ts";
-import { canReachOtherData } from "../../../facts/volumes/reachable-data.ts";
-import { isConfiguration } from "../../../facts/volumes/sent-files.ts";
-import { stateAfter } from "../../../model/draft-state.ts";
-import { BUNDLE_FOLDER, isServerlessFunction } from "../../../model/functions/function.ts";
-import type { Change, Service, ServiceVersion } from "../../../model/records.ts";
-import { isProgram } from "../../../model/services/program.ts";
-import type { State } from "../../../model/world.ts";
-import type { PrepareImageRequest } from "../../../protocol/image-calls.ts";
-import type { CommandContext } from "../../base/command.ts";
-import { dataByStack } from "./plan-run.ts";
+import { imageRequestOf } from "../../assignments/move-images.ts";
+import { clusterBackupOf } from "../../backups/cluster/entries.ts";
+import { canonicalJson } from "../../base/canonical.ts";
+import type { NodeId } from "../../base/ids.ts";
+import { servicesOfStack } from "../../facts/cluster/deployments.ts";
+import { isRehearsal } from "../../facts/cluster/rebuild.ts";
+import { servicesAwaiting } from "../../facts/services/completion.ts";
+import { currentVersion } from "../../facts/services/current-version.ts";
+import { canReachOtherData } from "../../facts/volumes/reachable-data.ts";
+import { isConfiguration } from "../../facts/volumes/sent-files.ts";
+import { stateAfter } from "../../model/draft-state.ts";
+import { BUNDLE_FOLDER, isServerlessFunction } from "../../model/functions/function.ts";
+import type { Change, Service, ServiceVersion } from "../../model/records.ts";
+import { isProgram } from "../../model/services/program.ts";
+import type { State } from "../../model/world.ts";
+import type { PrepareImageRequest } from "../../protocol/image-calls.ts";
+import type { CommandContext } from "../base/command.ts";
+import { dataByStack } from "./cluster-run-plan.ts";
 
 const CODE_ID_CHARS = 16;
 

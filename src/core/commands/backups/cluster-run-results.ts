@@ -1,13 +1,13 @@
 // Defines the updates with which `ClusterBackupController` starts the scheduled runs and records their results. Pure.
 
-import { clusterBackupOf, heldNote, snapshotsOf } from "../../../backups/cluster/entries.ts";
-import { byName } from "../../../base/compare.ts";
-import type { ClusterBackup, SavedImage, StackBackup, StackEntry } from "../../../model/cluster/cluster-backup.ts";
-import type { State } from "../../../model/world.ts";
-import { type CommandContext, type CommandOutcome, unchanged, type Update } from "../../base/command.ts";
-import { nextDue } from "../due-backups.ts";
-import { dataByStack } from "./plan-run.ts";
-import { backupEvent, saveBackup } from "./settings.ts";
+import { clusterBackupOf, heldNote, snapshotsOf } from "../../backups/cluster/entries.ts";
+import { byName } from "../../base/compare.ts";
+import type { ClusterBackup, SavedImage, StackBackup, StackEntry } from "../../model/cluster/cluster-backup.ts";
+import type { State } from "../../model/world.ts";
+import { type CommandContext, type CommandOutcome, unchanged, type Update } from "../base/command.ts";
+import { dataByStack } from "./cluster-run-plan.ts";
+import { backupEvent, saveBackup } from "./cluster-settings.ts";
+import { nextDue } from "./due-backups.ts";
 
 /** Names the run that has a result. The user may have requested another one since, or chosen another repository. */
 export type RunRef = { readonly id: string; readonly repository: string };

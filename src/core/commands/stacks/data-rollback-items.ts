@@ -1,20 +1,20 @@
 // Decides which data of a stack goes back to a backup, and which stays as it is. Pure.
 
-import { type ClusterData, clusterDataOf, isSameData, lastingServices } from "../../../backups/cluster/data.ts";
-import { LEFT_OUT } from "../../../backups/cluster/left-out.ts";
-import type { NodeId } from "../../../base/ids.ts";
-import { quoteWord } from "../../../base/shell-word.ts";
-import { describeItem } from "../../../facts/cluster/rebuild.ts";
-import { specOf } from "../../../facts/services/current-version.ts";
-import { dataNodesOf, pinOf } from "../../../facts/volumes/copies.ts";
-import { hostFoldersOf, isWithin, nodeOfPin } from "../../../facts/volumes/host-folders.ts";
-import { imageVolumePinsOf } from "../../../facts/volumes/image-volumes.ts";
-import { isConfiguration } from "../../../facts/volumes/sent-files.ts";
-import { servicesMounting } from "../../../facts/volumes/volume-users.ts";
-import type { ClusterBackup, SavedData, StackEntry } from "../../../model/cluster/cluster-backup.ts";
-import type { RollbackItem } from "../../../model/cluster/data-rollback.ts";
-import type { Service } from "../../../model/records.ts";
-import { type State, volumeByName } from "../../../model/world.ts";
+import { type ClusterData, clusterDataOf, isSameData, lastingServices } from "../../backups/cluster/data.ts";
+import { LEFT_OUT } from "../../backups/cluster/left-out.ts";
+import type { NodeId } from "../../base/ids.ts";
+import { quoteWord } from "../../base/shell-word.ts";
+import { describeItem } from "../../facts/cluster/rebuild.ts";
+import { specOf } from "../../facts/services/current-version.ts";
+import { dataNodesOf, pinOf } from "../../facts/volumes/copies.ts";
+import { hostFoldersOf, isWithin, nodeOfPin } from "../../facts/volumes/host-folders.ts";
+import { imageVolumePinsOf } from "../../facts/volumes/image-volumes.ts";
+import { isConfiguration } from "../../facts/volumes/sent-files.ts";
+import { servicesMounting } from "../../facts/volumes/volume-users.ts";
+import type { ClusterBackup, SavedData, StackEntry } from "../../model/cluster/cluster-backup.ts";
+import type { RollbackItem } from "../../model/cluster/data-rollback.ts";
+import type { Service } from "../../model/records.ts";
+import { type State, volumeByName } from "../../model/world.ts";
 
 export type ChosenData = {
   readonly items: readonly Omit<RollbackItem, "id" | "state">[];
