@@ -6,8 +6,8 @@ import type { Duplex } from "node:stream";
 import type { DeployStepView } from "#contract/services/stacks.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { TaskId } from "#core/base/ids.ts";
-import { LimitedQueue } from "#core/base/limited-queue.ts";
 import { QueuesByKey } from "#core/base/queues-by-key.ts";
+import { Semaphore } from "#core/base/semaphore.ts";
 import { withinLimits } from "#core/commands/access/limits.ts";
 import { truncateAuditEntry, type Command } from "#core/commands/base/command.ts";
 import {
@@ -49,7 +49,7 @@ export const MAX_SEARCHES_PER_NODE = 3;
 
 /** Creates the queues for searches of past logs, by node and pattern. All tokens of a pattern share a queue. */
 export function createSearchQueues(): QueuesByKey {
-  return new QueuesByKey(() => new LimitedQueue(MAX_SEARCHES_PER_NODE));
+  return new QueuesByKey(() => new Semaphore(MAX_SEARCHES_PER_NODE));
 }
 
 /** `changeCount` returns a number that grows with each change of the state. */

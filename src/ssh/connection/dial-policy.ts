@@ -4,8 +4,8 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { kindOf } from "#core/base/errors.ts";
+import { Semaphore } from "#core/base/semaphore.ts";
 import { RateLimitError } from "#ports/rate-limit.ts";
-import { Semaphore } from "../base/semaphore.ts";
 import { formatAddress, type HostKeyRule, type SshTarget } from "../base/target.ts";
 import {
   afterAcceptance,

@@ -5,9 +5,9 @@
 import type { Duplex, Writable } from "node:stream";
 import type { ClientChannel } from "ssh2";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { Semaphore } from "#core/base/semaphore.ts";
 import { AGENT_BINARY, HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET } from "../base/paths.ts";
 import { quoteArgv } from "../base/quote.ts";
-import { Semaphore } from "../base/semaphore.ts";
 import { formatTarget } from "../base/target.ts";
 import type { Connection } from "./connection.ts";
 import { waitingForFreeSession } from "./session-limit.ts";

@@ -1,7 +1,7 @@
 // Tests the limits on concurrent SSH handshakes, and the reconnect backoff.
 
 import { expect, test } from "vitest";
-import { Semaphore } from "#ssh/base/semaphore.ts";
+import { Semaphore } from "#core/base/semaphore.ts";
 import { DialPolicy } from "#ssh/connection/dial-policy.ts";
 import { reconnectDelayMs } from "#ssh/links/reconnect.ts";
 
