@@ -1,7 +1,7 @@
-// Parses server-sent events from a response body (https://html.spec.whatwg.org/multipage/server-sent-events.html).
-// Supports only the fields that the API uses: event, data and id. Keep-alive comments are dropped.
+// Reads server-sent events from a response body, and notices when the stream has gone silent.
 
 import type { IncomingMessage } from "node:http";
+import { createParser } from "eventsource-parser";
 import type { Problem } from "#contract/base/problem.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { NoAnswerError, errorFromProblem } from "./response-errors.ts";
@@ -13,33 +13,6 @@ const IDLE_TIMEOUT_MS = 45_000;
 /** Size limit for one event, which may hold the progress of a thousand tasks. */
 const MAX_EVENT_CHARS = 32 * 1024 * 1024;
 
-/** Buffers text and returns complete events. Does no I/O. */
-export class EventParser {
-  #buffer = "";
-
-  push(text: string): ServerEvent[] {
-    this.#buffer += text;
-    if (this.#buffer.length > MAX_EVENT_CHARS)
-      throw new DavitError("too_large", "cannot read the events: one of them is too large");
-    const blocks = this.#buffer.split("\n\n");
-    this.#buffer = blocks.pop() ?? "";
-    return blocks.flatMap(parseBlock);
-  }
-}
-
-function parseBlock(block: string): ServerEvent[] {
-  let event = "message";
-  let id: string | undefined;
-  const data: string[] = [];
-  for (const line of block.split("\n")) {
-    if (line.startsWith("event: ")) event = line.slice(7);
-    else if (line.startsWith("data: ")) data.push(line.slice(6));
-    else if (line.startsWith("id: ")) id = line.slice(4);
-  }
-  if (data.length === 0) return [];
-  return [{ event, data: JSON.parse(data.join("\n")) as unknown, ...(id === undefined ? {} : { id }) }];
-}
-
 /**
  * Yields the events of a response until the response ends. Returns without an error if `signal` aborts. Throws on a
  * `problem` event or a broken connection.
@@ -48,14 +21,23 @@ export async function* readEvents(
   message: IncomingMessage,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<ServerEvent> {
-  const parser = new EventParser();
+  const events: ServerEvent[] = [];
+  const parser = createParser({
+    maxBufferSize: MAX_EVENT_CHARS,
+    onEvent: ({ event = "message", data, id }) => events.push({ event, data: JSON.parse(data), ...(id && { id }) }),
+    onError: ({ type }) => {
+      if (type === "max-buffer-size-exceeded")
+        throw new DavitError("too_large", "cannot read the events: one of them is too large");
+    },
+  });
   message.setEncoding("utf8");
   let idleTimer = startIdleTimer(message);
   try {
     for await (const chunk of message) {
       clearTimeout(idleTimer);
       idleTimer = startIdleTimer(message);
-      for (const event of parser.push(String(chunk))) {
+      parser.feed(String(chunk));
+      for (const event of events.splice(0)) {
         if (event.event === "problem") throw errorFromProblem(event.data as Problem);
         yield event;
       }
