@@ -93,7 +93,7 @@ test("the dashboard's buttons for services, nodes and jobs change the cluster, a
   await expectText(main, "job.suspend");
 });
 
-test("the dashboard shows Compose errors with their line, accepts UTF-16 uploads, and discards a deploy plan when the Compose input changes", async () => {
+test("the dashboard shows Compose errors with their line, accepts uploads from Windows, and discards a deploy plan when the Compose input changes", async () => {
   const { page, main } = await openShop();
   const showPlan = (): Promise<void> => page.getByRole("button", { name: "Show the plan" }).click();
   const upload = (buffer: Buffer): Promise<void> =>
@@ -104,7 +104,7 @@ test("the dashboard shows Compose errors with their line, accepts UTF-16 uploads
   await page.getByLabel("Compose file").fill("services:\n  web:\n    imag: web:v1\n");
   await showPlan();
   await expectText(page.getByRole("alert"), "line 3");
-  await upload(Buffer.from("\ufeffname: blog\r\nservices:\r\n  web:\r\n    image: blog:${TAG:-1}\r\n", "utf16le"));
+  await upload(Buffer.from("\ufeffname: blog\r\nservices:\r\n  web:\r\n    image: blog:${TAG:-1}\r\n"));
   await expectText(main, "The plan appears here");
   await showPlan();
   await expectText(main, /Plan for blog.*blog:1/);

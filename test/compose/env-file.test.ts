@@ -71,16 +71,23 @@ describe("env files", () => {
     });
   });
 
-  test("an env file can have a byte-order mark, UTF-16 encoding and any line endings", () => {
+  test("an env file can have a byte-order mark and any line endings", () => {
     const text = "A=ä\n# c\nB='2'\n";
     const variants = [text, `\uFEFF${text}`, text.replaceAll("\n", "\r\n"), text.replaceAll("\n", "\r")].map(
       (variant) => new TextEncoder().encode(variant),
     );
-    const wide = Buffer.from(`\uFEFF${text}`, "utf16le");
-    for (const bytes of [...variants, wide, Buffer.from(wide).swap16()]) {
+    for (const bytes of variants) {
       const content = textOfFile({ kind: "file", bytes, isExecutable: false });
       expect("text" in content ? read(content.text) : content).toEqual({ A: "ä", B: "2" });
     }
+  });
+
+  test("a file in UTF-16 or Latin-1 is refused with a message that names the encoding to use", () => {
+    const wide = Buffer.from("\uFEFFA=1\n", "utf16le");
+    for (const bytes of [wide, Buffer.from(wide).swap16(), Buffer.from("A=ä\n", "latin1")])
+      expect(textOfFile({ kind: "file", bytes, isExecutable: false })).toEqual({
+        error: "is not valid UTF-8: save it with that encoding",
+      });
   });
 
   test("any value that is escaped and double-quoted in an env file is parsed back unchanged", () => {

@@ -62,9 +62,9 @@ export function textOfFile(content: FileContent): { readonly text: string } | { 
   switch (content.kind) {
     case "file":
       try {
-        return { text: new TextDecoder(encodingOf(content.bytes), { fatal: true }).decode(content.bytes) };
+        return { text: new TextDecoder("utf-8", { fatal: true }).decode(content.bytes) };
       } catch {
-        return { error: "is not valid UTF-8" };
+        return { error: "is not valid UTF-8: save it with that encoding" };
       }
     case "directory":
       return { error: "is a directory" };
@@ -75,10 +75,4 @@ export function textOfFile(content: FileContent): { readonly text: string } | { 
     case "failed":
       return { error: `cannot be read: ${content.reason}` };
   }
-}
-
-/** Detects the encoding from the byte order mark. Windows editors and shells can write UTF-16. */
-function encodingOf([first, second]: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
-  if (first === 0xff && second === 0xfe) return "utf-16le";
-  return first === 0xfe && second === 0xff ? "utf-16be" : "utf-8";
 }

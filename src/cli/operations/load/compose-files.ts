@@ -397,7 +397,7 @@ function readText(path: string, name: string): string {
     content.kind === "directory"
       ? `name a file in this directory, such as ${join(name, DEFAULT_FILE_NAMES[0] ?? "")}`
       : content.kind === "file"
-        ? "save it as UTF-8"
+        ? undefined
         : "check the path and its permissions";
   throw new DavitError("invalid_input", `cannot read ${name}: it ${result.error}`, { hint });
 }

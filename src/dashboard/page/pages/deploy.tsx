@@ -214,7 +214,7 @@ function checkSize(size: number): void {
 
 async function readFileText(file: File): Promise<string> {
   const decoded = textOfFile({ kind: "file", bytes: new Uint8Array(await file.arrayBuffer()), isExecutable: false });
-  if ("error" in decoded) throw new Error(`${file.name} ${decoded.error}: save it as UTF-8`);
+  if ("error" in decoded) throw new Error(`${file.name} ${decoded.error}`);
   return decoded.text;
 }
 

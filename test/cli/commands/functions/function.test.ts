@@ -72,10 +72,8 @@ test("a function's index file is bundled with its tsconfig.json, and only once e
   expect(code?.match(/only once|shop/g)).toEqual(["only once"]);
 });
 
-test.each([
-  ["a byte order mark and CRLF", `\uFEFF${HELLO.replaceAll("\n", "\r\n")}`],
-  ["UTF-16", Buffer.from(`\uFEFF${HELLO}`, "utf16le")],
-])("a function source with %s produces the same code as plain UTF-8", async (_, content) => {
+test("a function source with a byte order mark and CRLF produces the same code as plain UTF-8", async () => {
+  const content = `\uFEFF${HELLO.replaceAll("\n", "\r\n")}`;
   const [odd, clean] = await Promise.all([content, HELLO].map((text) => textsOf(project({ "a.ts": text }), "a.ts")));
   expect(odd?.["function.mjs.zst"]).toBe(clean?.["function.mjs.zst"]);
 });
@@ -86,6 +84,7 @@ test.each([
     { "a.ts": `import "./lib/b.ts";\n${HELLO}`, "lib/b.ts": "\n\nconst = 1;" },
     "lib/b.ts:3:7",
   ],
+  ["UTF-16", { "a.ts": Buffer.from(`\uFEFF${HELLO}`, "utf16le") }, "is not valid UTF-8"],
   ["a missing package", { "a.ts": `import "not-installed";\n${HELLO}` }, "npm install"],
   ["a missing default export", { "a.ts": "export const a = 1;" }, "a.ts has no default export"],
   ["a missing file", { "b.ts": HELLO }, "a.ts does not exist"],
