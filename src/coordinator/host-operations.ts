@@ -4,7 +4,6 @@
 import type { NodeId } from "#core/base/ids.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { gatewaysOf } from "#core/facts/nodes/sites.ts";
-import { nodeSupports } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import type { Log } from "#ports/log.ts";
@@ -13,7 +12,6 @@ import { deleteVolume, filesSince } from "#ssh/host-data/host-volumes.ts";
 import { createAgentCalls } from "./agent-client/agent-calls.ts";
 import { createAgentShell } from "./agent-client/agent-shell.ts";
 import { type AgentClient, createAgentClient } from "./agent-client/client.ts";
-import { createHostStream } from "./agent-client/host-stream.ts";
 import type { SshConnections } from "./agent-client/ssh-connections.ts";
 import { createVolumeOperations } from "./agent-client/volume-operations.ts";
 import type { BackendInput } from "./backend-input.ts";
@@ -42,8 +40,6 @@ import { createRepositoryClient } from "./volumes/clients/repository-client.ts";
 import { createResticClient } from "./volumes/clients/restic-client.ts";
 import { createVolumeClient, type VolumeClientInput } from "./volumes/clients/volume-client.ts";
 import { createVolumeStoreClient } from "./volumes/clients/volume-store-client.ts";
-import { createNodePipe } from "./volumes/legacy/node-pipes.ts";
-import { createLegacyRestic } from "./volumes/legacy/restic-runner.ts";
 import type { VolumeBackupControllerInput } from "./volumes/volume-backup-controller.ts";
 import { createVolumeControllers, type VolumeClients } from "./volumes/volume-controllers.ts";
 import { createVolumeReplicaClient } from "./volumes/volume-replica-client.ts";
@@ -78,7 +74,7 @@ export function createHostOperations(input: HostOperationsInput) {
   const transports = volumeTransports(input, agents);
   const volumes = createVolumeClient(transports);
   const volumeStore = createVolumeStoreClient(agents, () => input.queue.state);
-  const repositories = createRepositoryClient(transports, createLegacyRestic(transports));
+  const repositories = createRepositoryClient(transports);
   const { all: volumeControllers, ...volumeControllersByName } = createVolumeControllers(
     context,
     {
@@ -154,16 +150,11 @@ function createImageControllers(input: HostOperationsInput, agents: AgentClient)
 }
 
 function volumeTransports({ queue, clock, log }: HostOperationsInput, agents: AgentClient): VolumeClientInput {
-  const stream = createHostStream(agents);
-  const pipeInput = { clock, log: log.with({ part: "volumes" }), newKey: () => createKeyPair("") };
   return {
     clusterId: clusterOf(queue.state).id,
     shell: (node) => createAgentShell(agents, node),
-    supportsVolumeOperations: ({ id }) => nodeSupports(queue.state, id, "volumeOperations"),
-    stream,
-    pipe: createNodePipe({ ...pipeInput, stream }),
     operations: createVolumeOperations(agents),
-    peerPipe: createPeerPipe(pipeInput),
+    peerPipe: createPeerPipe({ clock, log: log.with({ part: "volumes" }), newKey: () => createKeyPair("") }),
   };
 }
 

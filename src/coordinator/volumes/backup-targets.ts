@@ -7,7 +7,7 @@ import { backupRecordOf, failurePeriodOf } from "#core/backups/volume-backups.ts
 import { DavitError } from "#core/base/errors.ts";
 import { invariant } from "#core/base/invariant.ts";
 import { backupSecrets, checkKeysAreNotEmpty, repositoryAccess } from "#core/commands/backups/backup-secrets.ts";
-import { type BackupReadiness, outdatedNodeOf } from "#core/commands/backups/due-backups.ts";
+import type { BackupReadiness } from "#core/commands/backups/due-backups.ts";
 import { hasConfinedWriter } from "#core/facts/access/confined-stacks.ts";
 import { volumesUsingSecret } from "#core/facts/access/secret-users.ts";
 import { CLUSTER_FOLDER, type RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
@@ -60,7 +60,6 @@ export function sourceTargetOf(
     repositoryNode,
     sftpNode: sftpNodeOf(state, repository),
     failedBackups: failedBackupsOf(state, source.volume),
-    hasOldAgent: outdatedNodeOf(state, location) !== undefined,
     isUntrusted: source.password !== PASSWORD_SECRET && (repository.kind === "s3" || repository.kind === "sftp"),
     isPasswordInUse: volumesUsingSecret(state, source.password).length > 0,
     secrets: backupSecrets(state, { name: source.volume, backup: source }, decrypt),

@@ -2,8 +2,6 @@
 // `VolumeClients`. The coordinator passes clients for real nodes, and the simulator passes fakes. The `store` client
 // lists a node's volumes and swaps copied data into them. The `replicas` client syncs standby copies of volumes.
 
-import { nodeSupports } from "#core/model/features.ts";
-import type { Node } from "#core/model/records.ts";
 import type { FileCheckTimes } from "../base/file-check-times.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
 import type { VolumeReplicaClient } from "./clients/replica-calls.ts";
@@ -50,8 +48,7 @@ export function createVolumeControllers(
   });
   const deletions = new VolumeDeletionController(context, { slots, deleteOnNode, filesSince, store });
   const transfers = new VolumeTransferController(context, { slots, client: volumes, store });
-  const supportsVolumeOperations = ({ id }: Node): boolean => nodeSupports(context.queue.state, id, "volumeOperations");
-  const stagingCleanup = new StagingCleanupController(context, { client: volumes, supportsVolumeOperations });
+  const stagingCleanup = new StagingCleanupController(context, { client: volumes });
   const backups = new VolumeBackupController(context, {
     ...backupInput,
     slots,

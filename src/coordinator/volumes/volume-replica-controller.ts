@@ -16,10 +16,8 @@ import {
   nextReplicaAction,
   type ReplicaAction,
 } from "#core/commands/volumes/volume-replicas.ts";
-import { nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 import { ownedStagingNames } from "#core/facts/volumes/staging-volumes.ts";
 import { isAbandonedFirstCopy } from "#core/facts/volumes/volume-replicas.ts";
-import { nodeSupports } from "#core/model/features.ts";
 import type { Node, Volume } from "#core/model/records.ts";
 import type { DataHistory } from "#core/model/volumes/data-history.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
@@ -153,28 +151,19 @@ export class VolumeReplicaController extends Controller {
   /** Syncs the current data into staging volumes, and commits a record that the sync is complete. */
   async #syncToStaging(replica: VolumeReplica, from: Node, to: Node, volumes: readonly Volume[]): Promise<void> {
     const { queue } = this.context;
-    const historiesBefore = await this.#sourceHistories(from, to, volumes);
-    const volumeNamesToPreserve =
-      historiesBefore === undefined ? [] : await volumesWithDataToKeep(this.#input.store, replica, to, historiesBefore);
+    const historiesBefore = await this.#sourceHistories(from, volumes);
+    const volumeNamesToPreserve = await volumesWithDataToKeep(this.#input.store, replica, to, historiesBefore);
     const atMs = await this.#sync(from, to, volumes, volumeNamesToPreserve);
-    const histories = await this.#sourceHistories(from, to, volumes);
-    if (histories?.some(({ dataId }, index) => dataId !== historiesBefore?.[index]?.dataId) === true)
+    const histories = await this.#sourceHistories(from, volumes);
+    if (histories.some(({ dataId }, index) => dataId !== historiesBefore[index]?.dataId))
       throw new Error("the source volume's data was replaced during the sync");
     // Once this is committed, the new data is the valid replica, even if the coordinator exits now.
     await queue.commit(recordReplicaStaged(replica, atMs, histories));
   }
 
-  /**
-   * Returns each volume's data history, which identifies the data on the source node. Returns undefined if either agent
-   * is too old to record histories.
-   */
-  async #sourceHistories(
-    from: Node,
-    to: Node,
-    volumes: readonly Volume[],
-  ): Promise<readonly DataHistory[] | undefined> {
+  /** Returns each volume's data history, which identifies the data on the source node. */
+  async #sourceHistories(from: Node, volumes: readonly Volume[]): Promise<readonly DataHistory[]> {
     const { state } = this.context.queue;
-    if ([from, to].some(({ id }) => !nodeSupports(state, id, "volumeOperations"))) return undefined;
     return await Promise.all(volumes.map((volume) => checkedSourceHistory(this.#input.store, state, from, volume)));
   }
 
@@ -188,10 +177,9 @@ export class VolumeReplicaController extends Controller {
     if (nodeId !== to.id || copiedAtMs === undefined) return;
     for (const volume of volumes) {
       const source = stagedHistories?.find((history) => history.volume === volume.name);
-      const mayOverwrite = nodesWith(pinOf(state, volume.id), "inactive").includes(to.id);
-      await (source === undefined
-        ? this.#input.client.activate(to, volume, { transferId: `${id}/${copiedAtMs}`, mayOverwrite })
-        : activateReplica(this.#input.store, state, { volume, to }, { kind: "copy", source, copiedAtMs }));
+      // After a few such failures the staged data is given up, and the next sync starts anew.
+      if (source === undefined) throw new Error(`the staged data of ${volume.name} has no history`);
+      await activateReplica(this.#input.store, state, { volume, to }, { kind: "copy", source, copiedAtMs });
     }
   }
 

@@ -8,8 +8,6 @@ const DAY_MS = 86_400_000;
 /** Long enough to notice a loss. */
 const PROTECTED_DAYS = 7;
 
-type Counts = Readonly<Record<string, number>>;
-
 /**
  * Returns the snapshots that must stay after the backup `createdId`. A day's first stays too if the day before has none,
  * because nothing else would then be left from shortly before a loss on that day. Days are in UTC. The last backup
@@ -34,9 +32,4 @@ export function recentBackups(snapshots: readonly Snapshot[], createdId: string)
     .filter(({ consistency, isIncomplete }) => consistency === "moment" && !isIncomplete)
     .slice(-1);
   return [...new Set([...recent, ...lastOfOneMoment])];
-}
-
-/** Agents of davit 0.2.0 can only apply a policy, so theirs gets the days. */
-export function withRecentDays(keep: Counts): Counts {
-  return { ...keep, daily: Math.max(keep["daily"] ?? 0, PROTECTED_DAYS + 1) };
 }

@@ -92,6 +92,14 @@ export function supports(build: Build | undefined, feature: Feature | number): b
   return protocolOf(build) >= (typeof feature === "number" ? feature : FIRST_PROTOCOL[feature]);
 }
 
+/** The PROTOCOL_VERSION of the previous release. It is the only other release that works together with this one. */
+export const PREVIOUS_PROTOCOL = 11;
+
+/** Whether a build is older than the previous release. A node that has not reported yet is not known to be. */
+export function isOutdated(build: Build | undefined): boolean {
+  return build !== undefined && protocolOf(build) < PREVIOUS_PROTOCOL;
+}
+
 export function nodeSupports({ nodeStatus }: State, id: NodeId, feature: Feature): boolean {
   return supports(nodeStatus.get(id), feature);
 }

@@ -11,7 +11,6 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { createAgentCalls } from "#coordinator/agent-client/agent-calls.ts";
 import { createAgentShell } from "#coordinator/agent-client/agent-shell.ts";
 import { type AgentClient, createAgentClient } from "#coordinator/agent-client/client.ts";
-import { createHostStream, discardOutput } from "#coordinator/agent-client/host-stream.ts";
 import { createVolumeOperations } from "#coordinator/agent-client/volume-operations.ts";
 import { matchAgentRoute } from "#core/protocol/agent-api.ts";
 import { encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
@@ -107,11 +106,10 @@ test("a request matches an endpoint of the agent's API only with the right metho
   for (const id of ["", "short", "{taskId}"]) expect(matchAgentRoute("GET", `/v1/tasks/${id}/logs`)).toBeUndefined();
 });
 
-test("when an agent lacks the endpoint for host commands or streams, the error says that the agent is too old", async () => {
+test("when an agent lacks the endpoint for host commands, the error says that the agent is too old", async () => {
   status = 404;
   const tooOld = { code: "not_supported", message: expect.stringContaining("too old") as unknown };
   await expect(createAgentShell(client, node).exec(["true"])).rejects.toMatchObject(tooOld);
-  await expect(discardOutput(createHostStream(client)(node, ["true"]))).rejects.toMatchObject(tooOld);
   expect(sockets.filter((socket) => !socket.destroyed)).toEqual([]);
 });
 
@@ -143,20 +141,6 @@ test("an agent request whose body cannot be read fails with the read error, not 
     message: "the layer's file is missing",
   });
 });
-
-test.each([
-  ["tar: ./a: Read error", "on n1: tar: ./a: Read error"],
-  ["tar: ./b: Wrote only 1024 of 10240 bytes", "on n1: the disk is full: tar: ./b: Wrote only 1024 of 10240 bytes"],
-])(
-  "when a script fails on a node, the error names the node and the cause rather than the shell: %s",
-  async (said, message) => {
-    const exit = encodeExecFrame(EXEC_FRAME.exit, Buffer.from(JSON.stringify({ exitCode: 2, said })));
-    const socket = new Duplex({ read: () => undefined, write: (_bytes, _encoding, done) => done() });
-    socket.push(exit);
-    const stream = createHostStream({ ...client, openFrameStream: async () => socket });
-    await expect(discardOutput(stream(node, ["bash", "-c", "script"]))).rejects.toMatchObject({ message });
-  },
-);
 
 test("a request times out while its node is still connecting, and is not sent afterwards", async () => {
   const dial = Promise.withResolvers<Duplex>();

@@ -162,7 +162,6 @@ export class HistoryCluster {
           pause: done,
           resume: done,
           verify: done,
-          activate: done,
           discard: async (to, id) => void this.disk(to.id).entries.delete(stagingName("copying", id)),
         },
       }),

@@ -1,4 +1,4 @@
-// Runs the coordinator's real volume scripts in a local directory. Each node is a ScriptHost.
+// Runs the coordinator's commands for hosts in a local directory. Each node is a ScriptHost.
 
 import type { VolumeClientInput } from "#coordinator/volumes/clients/volume-client.ts";
 import { reasonOf } from "#core/base/errors.ts";
@@ -19,17 +19,12 @@ export class LocalNode extends ScriptHost {
 }
 
 export function localHosts(...hosts: readonly LocalNode[]): VolumeClientInput {
-  const start = (node: Node, argv: readonly string[], input?: Uint8Array): ReturnType<ScriptHost["start"]> => {
+  const start = (node: Node, argv: readonly string[]): ReturnType<ScriptHost["start"]> => {
     const host = hosts.find((one) => one.node === node);
     if (host === undefined) throw new Error(`there is no node ${node.name}`);
     const local = (word: string): string =>
       word.replaceAll(STATE_DIR, `${host.root}/state`).replaceAll(RUNTIME_DIR, host.root);
-    return host.start(argv.map(local), input);
-  };
-  const stream: VolumeClientInput["stream"] = async function* (node, argv, input = []) {
-    const { stdout, error } = await start(node, argv, Buffer.concat(await Array.fromAsync(input)));
-    yield stdout;
-    if (error !== undefined) throw error;
+    return host.start(argv.map(local));
   };
   const shell = (node: Node): HostCommands =>
     ({
@@ -41,15 +36,6 @@ export function localHosts(...hosts: readonly LocalNode[]): VolumeClientInput {
   return {
     clusterId: "c",
     ...({} as Pick<VolumeClientInput, "operations" | "peerPipe">),
-    supportsVolumeOperations: () => false,
-    stream,
     shell,
-    // As between real nodes, the data arrives even if the sender then fails.
-    pipe: async (from, to) => {
-      const sent = await start(from.node, from.argv);
-      const received = await start(to.node, to.argv, sent.stdout);
-      const error = sent.error ?? received.error;
-      if (error !== undefined) throw error;
-    },
   };
 }

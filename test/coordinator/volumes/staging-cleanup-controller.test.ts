@@ -19,7 +19,6 @@ test("a leftover temporary volume stays listed while its node is down or its del
   const names = new Set([owned, leftover]);
   let failures = 1;
   const controller = new StagingCleanupController(context, {
-    supportsVolumeOperations: () => true,
     client: {
       listStaging: async (node) => (node.id === shop.other ? [...names] : []),
       removeStaging: async (_node, name) =>
@@ -55,7 +54,6 @@ test("the staging volume of a restore that fails within a second is deleted", as
   const [{ id } = expect.fail("no volume")] = shop.world.state.volume.values();
   const names = new Set<string>();
   const controller = new StagingCleanupController(context, {
-    supportsVolumeOperations: () => true,
     client: {
       listStaging: async (node) => (node.id === shop.other ? [...names] : []),
       removeStaging: async (_node, name) => names.delete(name),
@@ -82,7 +80,6 @@ test("a staging volume that a cancelled restore writes after the node's last che
   const [shop, clock] = [new Shop(), new FakeClock()];
   const names = new Set<string>();
   const controller = new StagingCleanupController(controllerContext(clock, shop.world), {
-    supportsVolumeOperations: () => true,
     client: { listStaging: async () => [...names], removeStaging: async (_node, name) => names.delete(name) },
   });
   controller.start();

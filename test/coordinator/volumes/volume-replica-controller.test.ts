@@ -78,7 +78,6 @@ class Hosts {
         await this.#call("resume");
       },
       verify: () => this.#call("verify"),
-      activate: () => this.activate(),
       discard: async () => void (this.staged = undefined),
     };
   }

@@ -5,8 +5,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
-import { acceptArgv } from "#coordinator/volumes/legacy/direct-scripts.ts";
-import { quoteArgv } from "#ssh/base/quote.ts";
 import { BINARY, type Cluster, sharedCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { type CommandOptions, type CommandResult, runCommand } from "../harness/run-command.ts";
@@ -223,18 +221,3 @@ test("a volume moves without data loss while its service writes to it, and the m
   }
   await stack.remove();
 }, 1_200_000);
-
-test("for volume copies involving a 0.2.0 agent, the one-time SSH key allows one connection to the copy program, and no other command or port forwarding", async () => {
-  const publicKey = await lab.on("n1", "ssh-keygen -q -t ed25519 -N '' -f /root/once && cat /root/once.pub");
-  const ssh = `ssh -F none -i /root/once -o BatchMode=yes -o StrictHostKeyChecking=accept-new davit@${lab.ip("n2")}`;
-  const accepted = lab.shell("n2", quoteArgv(acceptArgv(publicKey, ["tr", "a-z", "A-Z"])));
-  await waitUntil("the key is accepted", 30_000, async () =>
-    (await lab.shell("n2", "cat /run/davit/direct/keys")).stdout.includes(publicKey),
-  );
-  expect((await lab.shell("n1", `${ssh} -W 127.0.0.1:22`)).stderr).toContain("administratively prohibited");
-  const back = await lab.shell("n1", `timeout 20 ${ssh} -N -o ExitOnForwardFailure=yes -R 7000:127.0.0.1:22`);
-  expect(back.stderr).toContain("remote port forwarding failed");
-  expect(await lab.on("n1", `echo data | ${ssh} id`)).toBe("connected\nDATA");
-  expect((await accepted).exitCode).toBe(0);
-  expect((await lab.shell("n1", `${ssh} id`)).stderr).toContain("Permission denied");
-});

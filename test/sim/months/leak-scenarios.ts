@@ -89,7 +89,7 @@ const SCENARIOS = {
 
   copyDigests: async (): Promise<Step> => {
     const operations = { call: async () => ({ folderIds: [], hasChanges: false, digest: "same" }) };
-    const client = createVolumeReplicaClient({ operations, supportsVolumeOperations: () => true } as never);
+    const client = createVolumeReplicaClient({ operations } as never);
     const node = { name: "n1" } as Node;
     return async (name) => {
       await client.sync(node, node, { id: asId(name), name } as Volume, false);

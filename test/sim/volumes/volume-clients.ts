@@ -123,7 +123,6 @@ export class SimVolumeClients implements VolumeClients {
         for (const { name } of volumes) this.#model.pausedUntilMs.delete(`${host.name} ${name}`);
       }),
     verify: (_from, to) => this.#call(to, undefined, () => undefined),
-    activate: () => Promise.reject(new Error(`${BROKEN_INVARIANT}: only agents of earlier releases activate this way`)),
     discard: (to, id) => this.#discard(to, stagingName("copying", id)),
   };
 

@@ -1,4 +1,4 @@
-// Defines the calls that keep a volume's second copy, for agents of this release and of earlier ones.
+// Defines the calls that keep a volume's second copy.
 
 import type { VolumeId } from "#core/base/ids.ts";
 import type { Node, Volume } from "#core/model/records.ts";
@@ -22,15 +22,6 @@ export type VolumeReplicaClient = {
   readonly resume: (from: Node, volumes: readonly Volume[]) => Promise<void>;
   /** Rejects unless the staging volume matches the source at the time of the pause. */
   readonly verify: (from: Node, to: Node, volume: Volume) => Promise<void>;
-  /**
-   * Replaces the replica with the staging volume, if one exists. `transferId` lets a retry detect that the work is
-   * already done. `mayOverwrite` is true if data that the volume already has on this node may be overwritten.
-   */
-  readonly activate: (
-    to: Node,
-    volume: Volume,
-    options: { readonly transferId: string; readonly mayOverwrite: boolean },
-  ) => Promise<void>;
   /** Deletes an incomplete staging volume. Never rejects. */
   readonly discard: (to: Node, id: VolumeId) => Promise<void>;
 };

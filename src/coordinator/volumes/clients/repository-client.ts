@@ -66,8 +66,6 @@ export type BackupTarget = {
   /** True if this backup has just created the repository, which thus has no snapshots and only one password. */
   readonly isNew?: boolean | undefined;
   readonly failedBackups?: FailedBackups;
-  /** True if one of the two nodes has an agent of davit 0.2.0 or earlier. */
-  readonly hasOldAgent?: boolean;
   /** True if the owner of a confined token may be able to write the repository directly. */
   readonly isUntrusted?: boolean;
   /** Aborting this signal ends the running operation, and keeps further ones from starting. */
@@ -75,7 +73,7 @@ export type BackupTarget = {
   readonly onProgress?: (progress: BackupProgress) => void;
 };
 
-export type RunRestic = <Name extends ResticOperation>(
+type RunRestic = <Name extends ResticOperation>(
   target: BackupTarget,
   name: Name,
   input: ResticInput<Name>,
@@ -104,7 +102,7 @@ export type RepositoryClient = {
   readonly newestCommonFormat: (nodes: readonly Node[]) => Promise<number>;
 };
 
-export function createRepositoryClient(transports: CopyTransports, runOnOldAgent: RunRestic): RepositoryClient {
+export function createRepositoryClient(transports: CopyTransports): RepositoryClient {
   const { shell, operations } = transports;
   /**
    * The restic installations in progress, by node ID. Callers share them, because a repository check and the first
@@ -120,17 +118,15 @@ export function createRepositoryClient(transports: CopyTransports, runOnOldAgent
       return installation;
     },
     requireInstalled: (node) => requireRestic(shell(node), node.name),
-    run: (target, name, input) =>
-      target.hasOldAgent === true ? runOnOldAgent(target, name, input) : runOnAgent(transports, target, name, input),
+    run: (target, name, input) => runOnAgent(transports, target, name, input),
     readFiles: (target, input) => {
       const { node, signal } = target;
       return operations.stream(node, "readSnapshotFiles", { access: repositoryAccessOf(target), input }, { signal });
     },
     init: async (target, format) => {
-      const { node, repositoryNode = node, hasOldAgent } = target;
+      const { node, repositoryNode = node } = target;
       const [access, input] = [repositoryAccessOf(target), { format }];
-      if (hasOldAgent === true) await runOnOldAgent(target, "initRepository", input);
-      else if (access.location.kind !== "peer") await operations.call(node, "initRepository", { access, input });
+      if (access.location.kind !== "peer") await operations.call(node, "initRepository", { access, input });
       else {
         const files = await operations.call(node, "draftRepository", { access, input });
         const request = { path: access.location.path, files };
@@ -196,11 +192,10 @@ function afterHookOf(operations: VolumeOperations, target: BackupTarget): Moment
 }
 
 async function unsafeFolderReason(operations: VolumeOperations, target: BackupTarget): Promise<string | undefined> {
-  const { node, sourceVolumeName, repository, repositoryNode = node, sftpNode, hasOldAgent } = target;
+  const { node, sourceVolumeName, repository, repositoryNode = node, sftpNode } = target;
   if (repository.kind === "s3" || (repository.kind === "sftp" && sftpNode === undefined)) return undefined;
   if (isInHomeFolder(repository)) return undefined;
   const request = { path: `${repository.path}/${target.folder ?? sourceVolumeName}`, volume: sourceVolumeName };
-  if (hasOldAgent === true) return deletedFolderReason(request.path);
   const check = operations.call(sftpNode ?? repositoryNode, "checkBackupFolder", request);
   const response = sftpNode === undefined ? check : check.catch((): BackupFolderResponse => ({}));
   const { risk, realPath = request.path } = await response;
@@ -208,10 +203,9 @@ async function unsafeFolderReason(operations: VolumeOperations, target: BackupTa
 }
 
 async function storageOf(operations: VolumeOperations, target: BackupTarget): Promise<BackupStorage | undefined> {
-  const { node, sourceVolumeName: volume, repository, repositoryNode = node, sftpNode, hasOldAgent } = target;
+  const { node, sourceVolumeName: volume, repository, repositoryNode = node, sftpNode } = target;
   const holder = repository.kind === "sftp" ? sftpNode : repositoryNode;
-  if (repository.kind === "s3" || isInHomeFolder(repository) || holder === undefined || hasOldAgent === true)
-    return undefined;
+  if (repository.kind === "s3" || isInHomeFolder(repository) || holder === undefined) return undefined;
   const { isOnDisk } = await operations.call(holder, "checkBackupFolder", {
     path: `${repository.path}/${volume}`,
     volume,

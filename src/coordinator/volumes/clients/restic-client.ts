@@ -4,7 +4,7 @@
 
 import { foreignSnapshotWarning, newestForeignSnapshot, seenSnapshotIds } from "#core/backups/foreign-snapshots.ts";
 import type { BackupMeasures } from "#core/backups/plan-backup.ts";
-import { recentBackups, withRecentDays } from "#core/backups/recent-backups.ts";
+import { recentBackups } from "#core/backups/recent-backups.ts";
 import {
   emptyVolumeErrorMessage,
   failedSnapshotIds,
@@ -202,8 +202,7 @@ export function repositoryWithLockRetry(
     try {
       return await client.run(target, name, input);
     } catch (error) {
-      if (target.hasOldAgent === true || !reasonOf(error).includes("repository is already locked"))
-        rethrowWithAdvice(error);
+      if (!reasonOf(error).includes("repository is already locked")) rethrowWithAdvice(error);
       await client.run(target, "unlockRepository", {});
       return await client.run(target, name, input);
     }
@@ -227,8 +226,7 @@ async function backUp(
     ? repository.run("createSnapshot", request)
     : createSnapshotOfMoment(repository, request, readAtOneMoment));
   const { snapshot } = result;
-  // Check for an empty volume again: it may have been emptied after the agent checked, and old agents do not check at
-  // all.
+  // Check for an empty volume again: it may have been emptied after the agent checked.
   const isEmpty = request.refuseIfEmpty && result.bytes === 0;
   if (readFailure !== undefined || beforeFailure !== undefined || isEmpty) {
     const markingError = await repository.run("markSnapshotIncomplete", { snapshot }).then(
@@ -339,15 +337,11 @@ async function removeOldBackups(
 type ExemptBackups = { readonly heldUntilMs: number; readonly recent: readonly Snapshot[] };
 
 async function applyRetention(
-  { target, run }: Repository,
+  { run }: Repository,
   keep: Retention,
   { heldUntilMs, recent }: ExemptBackups,
 ): Promise<void> {
   if (Object.values(keep).every((count) => count === 0)) return;
-  if (target.hasOldAgent === true && heldUntilMs === -Infinity) {
-    await run("forgetSnapshots", { keep: withRecentDays(keep) });
-    return;
-  }
   const expired = await run("listExpiredSnapshots", { keep });
   // A snapshot gets another ID when it is tagged, but keeps its time.
   const recentTimes = new Set(recent.map(({ atMs }) => atMs));

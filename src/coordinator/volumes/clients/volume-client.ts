@@ -1,6 +1,6 @@
 // Measures, exports, imports and moves the data of volumes on nodes, through their agents.
 
-import { DavitError, ignoreNotFound, reasonOf } from "#core/base/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { Node, Volume } from "#core/model/records.ts";
 import { parseStagingName, stagingName } from "#core/model/volumes/staging-volume.ts";
 import type { VolumeRequest } from "#core/protocol/volume-operations.ts";
@@ -8,10 +8,8 @@ import type { CopyNames, DeletePreviousOptions, ImportedArchive } from "#core/pr
 import { type ListedFile, MAX_LISTING_BYTES } from "#core/volumes/folder-changes.ts";
 import { withholdEndUntilSuccess } from "#core/volumes/tar-validation.ts";
 import { continuedOldCopies, listVolumes, volumeSizes } from "#ssh/host-data/host-volumes.ts";
-import type { HostStream } from "../../agent-client/host-stream.ts";
 import { runToCompletion } from "../../agent-client/volume-operations.ts";
 import { type CopyTransports, runPass, verifyCopy } from "./copy-passes.ts";
-import type { NodePipe } from "./legacy-pipe.ts";
 
 export type VolumeClient = {
   /**
@@ -67,16 +65,7 @@ export type VolumeClient = {
   readonly cleanUpSource: (from: Node, volume: Volume) => Promise<void>;
 };
 
-export type VolumeClientInput = CopyTransports & {
-  readonly clusterId: string;
-  /**
-   * False if the node's agent is too old for volume operations. Shell scripts are then run through `stream` and `pipe`
-   * instead.
-   */
-  readonly supportsVolumeOperations: (node: Node) => boolean;
-  readonly stream: HostStream;
-  readonly pipe: NodePipe;
-};
+export type VolumeClientInput = CopyTransports & { readonly clusterId: string };
 
 export function createVolumeClient(input: VolumeClientInput): VolumeClient {
   const { clusterId, shell, operations } = input;
@@ -115,9 +104,8 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     },
     checkMove: (from, to, volumes, hasData) => checkMove(input, from, to, volumes, hasData),
     recordedSnapshots: (node, { name }) => operations.call(node, "listRecordedSnapshots", { volume: name }),
-    // An older agent lacks this check, and can still use its old data.
     checkOldData: async (node, volume, replaced) => {
-      await operations.call(node, "checkOldData", { volume, replaced }).catch(ignoreNotFound);
+      await operations.call(node, "checkOldData", { volume, replaced });
     },
     listFiles: (...query) => listFiles(input, ...query),
     fingerprint: (node, volume) => operations.call(node, "fingerprintData", { volume }),

@@ -11,7 +11,7 @@ import { volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
 import { dataNodesOf, isDataMissing, nodesWith } from "../../facts/volumes/copies.ts";
 import { hasOnlyStaleOrReplicaData } from "../../facts/volumes/volume-replicas.ts";
 import { transferOf, uncopyableReason } from "../../facts/volumes/volume-transfers.ts";
-import { supports } from "../../model/features.ts";
+import { isOutdated } from "../../model/features.ts";
 import type { Node, Volume } from "../../model/records.ts";
 import type { JobSchedule, NextRunTime } from "../../model/services/job.ts";
 import { type BackupRepository, parseRepository } from "../../model/volumes/backup-repository.ts";
@@ -192,10 +192,9 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   if (run.kind === "restore" && transferOf(state, record.id) !== undefined) return fail(transferReason);
   if (run.kind === "backup" && isDataMissing(pin))
     return fail("its data is gone from its node: davit status shows how to get it back");
-  if (run.kind === "backup") return repositoryReadiness(world, record, nodeId, "write");
   const readiness =
-    run.source === undefined
-      ? repositoryReadiness(world, record, nodeId, "read")
+    run.kind === "backup" || run.source === undefined
+      ? repositoryReadiness(world, record, nodeId, run.kind === "backup" ? "write" : "read")
       : configuredRepositoryReadiness(world, record, nodeId, { ...volume, backup: run.source });
   // Fail instead of waiting for an agent upgrade, because a waiting run would block the scheduled backups.
   const outdatedNode = readiness.kind === "proceed" ? outdatedNodeOf(state, readiness) : undefined;
@@ -209,7 +208,7 @@ export function outdatedNodeOf(
   { nodeStatus }: State,
   { node, repositoryNode }: { readonly node: Node; readonly repositoryNode?: Node | undefined },
 ): Node | undefined {
-  return [node, repositoryNode ?? node].find(({ id }) => !supports(nodeStatus.get(id), "volumeOperations"));
+  return [node, repositoryNode ?? node].find(({ id }) => isOutdated(nodeStatus.get(id)));
 }
 
 /** Decides whether a node can access a volume's backup repository now. */

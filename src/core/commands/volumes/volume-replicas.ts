@@ -28,7 +28,7 @@ import {
 } from "../../facts/volumes/volume-replicas.ts";
 import { NO_SPACE_REASON } from "../../facts/volumes/volume-transfers.ts";
 import { mountsVolume, servicesMounting } from "../../facts/volumes/volume-users.ts";
-import { nodeSupports } from "../../model/features.ts";
+import { isOutdated } from "../../model/features.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
 import type { DataHistory } from "../../model/volumes/data-history.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS, type VolumeReplica } from "../../model/volumes/volume-replica.ts";
@@ -219,8 +219,7 @@ export type ReplicaAction =
  */
 export function nextReplicaAction(world: World, replica: VolumeReplica, nowMs: number): ReplicaAction {
   const { state, presence } = world;
-  const canRunCommands = (id: NodeId): boolean =>
-    presence.get(id) === "ready" && nodeSupports(state, id, "hostCommands");
+  const canRunCommands = (id: NodeId): boolean => presence.get(id) === "ready" && !isOutdated(state.nodeStatus.get(id));
   const isStagingTaken = replica.volumeIds.some((id) => hasUnfinishedMove(state, id, replica.nodeId, "copying"));
   if (!canRunCommands(replica.nodeId) || isStagingTaken) return { kind: "wait" };
   if (replica.stagedAtMs !== undefined) return { kind: "activate", atMs: replica.stagedAtMs };
@@ -269,13 +268,8 @@ function updateReplica(
  * Records that all changes up to `atMs` are staged on the replica's node. `histories` are the records that identify
  * each source volume's data at that time.
  */
-export function recordReplicaStaged(replica: VolumeReplica, atMs: number, histories?: readonly DataHistory[]): Update {
-  const historiesField = histories === undefined ? {} : { stagedHistories: histories };
-  return updateReplica(replica, ({ stagedHistories: _previous, ...existing }) => ({
-    ...existing,
-    stagedAtMs: atMs,
-    ...historiesField,
-  }));
+export function recordReplicaStaged(replica: VolumeReplica, atMs: number, histories: readonly DataHistory[]): Update {
+  return updateReplica(replica, (existing) => ({ ...existing, stagedAtMs: atMs, stagedHistories: histories }));
 }
 
 /** Records that the staged data has replaced the previous replica, which is then an inactive copy of each volume. */

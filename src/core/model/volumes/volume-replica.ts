@@ -22,7 +22,7 @@ export type VolumeReplica = {
   readonly stagedAtMs?: WallMs;
   /**
    * The data histories (records that identify a volume's data) of the source volumes at `stagedAtMs`, in the order of
-   * `volumeIds`. Absent if an agent runs davit 0.2.0.
+   * `volumeIds`.
    */
   readonly stagedHistories?: readonly DataHistory[];
   /** When an import or a restore last replaced the source data. An earlier snapshot has none of the new data. */

@@ -28,7 +28,6 @@ export function useTwoNodes() {
   const input = {
     ...localTransports(from, to),
     clusterId: "c",
-    supportsVolumeOperations: () => true,
   } as unknown as VolumeClientInput;
   const [volumes, replicas] = [createVolumeClient(input), createVolumeReplicaClient(input)];
 

@@ -68,7 +68,6 @@ export function useFakeRestic() {
     repository: { kind: "directory", path: "/no-such-folder" },
     secrets: {},
   };
-  const oldPlace = { ...place, hasOldAgent: true };
 
   beforeEach(() => {
     host.reset();
@@ -100,5 +99,5 @@ export function useFakeRestic() {
     return after(own);
   }
 
-  return { host, restic, place, oldPlace, backUp, after, hasForgotten, targetWithForeignSnapshot };
+  return { host, restic, place, backUp, after, hasForgotten, targetWithForeignSnapshot };
 }

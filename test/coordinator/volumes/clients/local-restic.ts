@@ -1,11 +1,9 @@
-// Connects the coordinator's restic client to the agent's real backup operations, or to the scripts for old agents, in a
-// local directory.
+// Connects the coordinator's restic client to the agent's real backup operations, in a local directory.
 
 import { existsSync, mkdirSync, rmSync } from "node:fs";
 import type { VolumeOperations } from "#coordinator/agent-client/volume-operations.ts";
 import { createRepositoryClient, type RepositoryClient } from "#coordinator/volumes/clients/repository-client.ts";
 import { createResticClient, type ResticClient } from "#coordinator/volumes/clients/restic-client.ts";
-import { createLegacyRestic } from "#coordinator/volumes/legacy/restic-runner.ts";
 import type { EngineVolume, EngineVolumes, MountingContainer } from "#ports/engine-volumes.ts";
 import { createSystemClock } from "#system/clock.ts";
 import { PAUSE_DEPS } from "#test/agent/volumes/local-node.ts";
@@ -36,7 +34,7 @@ export function localRepositoryClient(
   const call = (_node: unknown, name: keyof typeof handlers, request: never): unknown =>
     handlers[name](context, request);
   const transports = { ...localHosts(host), operations: { call } as VolumeOperations };
-  return createRepositoryClient(transports, createLegacyRestic(transports));
+  return createRepositoryClient(transports);
 }
 
 export function localContext(host: LocalNode, users: readonly MountingContainer[], driverOpts = {}): OperationContext {

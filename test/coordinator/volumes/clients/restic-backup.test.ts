@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { DATA, OPTIONS, useFakeRestic } from "./fake-restic.ts";
 import { localRestic } from "./local-restic.ts";
 
-const { host, restic, place, oldPlace, backUp, hasForgotten } = useFakeRestic();
+const { host, restic, place, backUp, hasForgotten } = useFakeRestic();
 
 test("a backup and a restore refuse a Docker volume that mounts a folder of the host, although davit knows of no driver options", async () => {
   const onHostFolder = localRestic(host, [], { type: "none", o: "bind", device: "/srv" });
@@ -19,7 +19,6 @@ test("a backup and a restore refuse a Docker volume that mounts a folder of the 
 test.each([
   ["0.14", { Op: "open", Path: "_data/top", Err: 13 }, place],
   ["0.18", { message: "/v/_data/top: open _data/top: permission denied" }, place],
-  ["0.14 on an old agent", { Op: "open", Path: "_data/top", Err: 13 }, oldPlace],
 ])(
   "with restic %s, a backup with many unreadable files fails, and no old backup is removed",
   async (_, error, target) => {
@@ -29,27 +28,18 @@ test.each([
   },
 );
 
-test.each([
-  ["new", place],
-  ["old", oldPlace],
-])(
-  "a volume backup on a node with the %s agent version succeeds even if files are deleted or replaced during the backup",
-  async (_, target) => {
-    // The loop waits for the next tick of the kernel's clock.
-    host.sh(`echo 'touch -d "0.02 seconds" old; until [ top -nt old ]; do rm top; touch top; done' > during-backup`);
-    await backUp(
-      [
-        { error: { Op: "lstat", Path: "_data/gone", Err: 2 }, item: "/v/_data/gone" },
-        { error: { message: "lstat _data/gone: no such file or directory" }, item: "/v/_data/gone" },
-        { error: {}, item: "_data/gone\nfor good" },
-        { error: {}, item: "_data/a/file/gone" },
-        { error: {}, item: "_data/top" },
-      ],
-      target,
-    );
-    expect(hasForgotten()).toBe(true);
-  },
-);
+test("a volume backup succeeds even if files are deleted or replaced during the backup", async () => {
+  // The loop waits for the next tick of the kernel's clock.
+  host.sh(`echo 'touch -d "0.02 seconds" old; until [ top -nt old ]; do rm top; touch top; done' > during-backup`);
+  await backUp([
+    { error: { Op: "lstat", Path: "_data/gone", Err: 2 }, item: "/v/_data/gone" },
+    { error: { message: "lstat _data/gone: no such file or directory" }, item: "/v/_data/gone" },
+    { error: {}, item: "_data/gone\nfor good" },
+    { error: {}, item: "_data/a/file/gone" },
+    { error: {}, item: "_data/top" },
+  ]);
+  expect(hasForgotten()).toBe(true);
+});
 
 test("a backup refuses a volume whose folder is a symbolic link, because restic would store only the link", async () => {
   host.sh(`mv ${DATA} volumes/data/elsewhere; ln -s elsewhere ${DATA}`);
@@ -104,26 +94,20 @@ test("if a repository lock prevents marking a failed backup as incomplete, resto
   expect([marks, hasForgotten()]).toEqual([[false, true, false, false], true]);
 });
 
-test.each([
-  ["this version", { ...place, volumeId: "other" }],
-  ["davit 0.2.0", oldPlace],
-])(
-  "backups that another cluster makes with %s while the volume's own fail are not marked as incomplete",
-  async (_, other) => {
-    const { snapshot: lastCompleteSnapshotId } = await backUp();
-    await backUp([], other);
-    const span = { fromMs: 0, untilMs: Infinity };
-    await backUp([], {
-      ...place,
-      failedBackups: { volumeId: "v1", lastCompleteSnapshotId, span, untaggedSnapshotIds: [] },
-    });
-    expect((await restic.listSnapshots(place)).map(({ isIncomplete }) => isIncomplete === true)).toEqual([
-      false,
-      false,
-      false,
-    ]);
-  },
-);
+test("backups that another cluster makes while the volume's own fail are not marked as incomplete", async () => {
+  const { snapshot: lastCompleteSnapshotId } = await backUp();
+  await backUp([], { ...place, volumeId: "other" });
+  const span = { fromMs: 0, untilMs: Infinity };
+  await backUp([], {
+    ...place,
+    failedBackups: { volumeId: "v1", lastCompleteSnapshotId, span, untaggedSnapshotIds: [] },
+  });
+  expect((await restic.listSnapshots(place)).map(({ isIncomplete }) => isIncomplete === true)).toEqual([
+    false,
+    false,
+    false,
+  ]);
+});
 
 test("a restic snapshot that is newer than the last recorded backup is restored, provided no backup failed when it was taken", async () => {
   const { snapshot: lastCompleteSnapshotId } = await backUp();

@@ -4,7 +4,6 @@ import { realpathSync } from "node:fs";
 import { expect, test } from "vitest";
 import type { VolumeOperations } from "#coordinator/agent-client/volume-operations.ts";
 import { createRepositoryClient } from "#coordinator/volumes/clients/repository-client.ts";
-import { createLegacyRestic } from "#coordinator/volumes/legacy/restic-runner.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { installRestic, newestCommonFormat } from "#ssh/install/restic.ts";
 import { checkBackupFolder } from "#workers/agent/volumes/backup/check-folder.ts";
@@ -48,7 +47,7 @@ test("a backup folder is unsafe if a symbolic link leads it into a folder that `
   expect(realPath).toBe(realpathSync(`${host.root}/elsewhere`));
   const operations = { call: async () => ({ realPath: "/var/lib/davit" }) } as unknown as VolumeOperations;
   const transports = { ...localHosts(host), operations };
-  expect(await createRepositoryClient(transports, createLegacyRestic(transports)).unsafeFolderReason(place)).toBe(
+  expect(await createRepositoryClient(transports).unsafeFolderReason(place)).toBe(
     "it is inside /var/lib/davit, so davit node rm deletes the backups",
   );
 });

@@ -6,7 +6,7 @@ import { recentBackups } from "#core/backups/recent-backups.ts";
 import type { PreviousBackup } from "#core/backups/volume-backups.ts";
 import { DATA, OPTIONS, useFakeRestic } from "./fake-restic.ts";
 
-const { host, restic, place, oldPlace, backUp, after, hasForgotten, targetWithForeignSnapshot } = useFakeRestic();
+const { host, restic, place, backUp, after, hasForgotten, targetWithForeignSnapshot } = useFakeRestic();
 
 /** Returns options that hold all backups if the new one suggests a loss of data since this one. */
 function comparedWith(fields: Partial<PreviousBackup>): Parameters<typeof restic.backUp>[1] {
@@ -36,14 +36,6 @@ test("the last backup before a small volume was emptied and filled again stays f
   expect(host.sh("cat forgot").trim()).toBe("forget 0a 0b");
 });
 
-test.each([
-  [{ last: 3 }, "--keep-last=3 --keep-daily=8"],
-  [{ daily: 30 }, "--keep-daily=30"],
-])("an old agent gets `keep: %j` with the days of a week", async (retentionPolicy, flags) => {
-  await restic.backUp(oldPlace, { ...OPTIONS, retentionPolicy });
-  expect(host.sh("cat forgot")).toContain(`host,tags --prune ${flags}`);
-});
-
 test("a policy without a count above 0 removes no backup", async () => {
   await restic.backUp(place, { ...OPTIONS, retentionPolicy: { last: 0 } });
   expect(hasForgotten()).toBe(false);
@@ -69,11 +61,6 @@ test("a volume backup deletes no older backups if the volume's disk was reverted
   expect(hasForgotten()).toBe(true);
 });
 
-test("when some backups must be kept, an old agent removes no backups at all, and the result suggests `davit upgrade`", async () => {
-  const { warnings } = await restic.backUp(oldPlace, { ...OPTIONS, heldUntilMs: () => 1_000 });
-  expect([hasForgotten(), warnings.join()]).toEqual([false, expect.stringContaining("run davit upgrade")]);
-});
-
 test("a backup removes no old backups if too few of the volume's files are unchanged since the previous backup", async () => {
   host.sh(`touch -d @1000 ${DATA}/top`);
   const outcome = await restic.backUp(place, { ...comparedWith({ files: 20 }), previousAtMs: 2_000_000 });
@@ -83,20 +70,14 @@ test("a backup removes no old backups if too few of the volume's files are uncha
   expect(hasForgotten()).toBe(true);
 });
 
-test.each([
-  ["new", place],
-  ["old", oldPlace],
-])(
-  "on a node with the %s agent version, backups of a volume that has become empty do not displace the volume's earlier backups",
-  async (_, target) => {
-    const full = await backUp([], target);
-    host.sh(`rm -r forgot ${DATA}/*; touch ${DATA}/lock`);
-    await expect(backUp([], target)).rejects.toThrow(/the volume is empty.*--force/);
-    expect([(await restic.restore(place, "data", "latest")).id, hasForgotten()]).toEqual(["00000000", false]);
-    await restic.backUp(after(full, target), { ...OPTIONS, refuseIfEmpty: false });
-    expect(hasForgotten()).toBe(true);
-  },
-);
+test("backups of a volume that has become empty do not displace the volume's earlier backups", async () => {
+  const full = await backUp();
+  host.sh(`rm -r forgot ${DATA}/*; touch ${DATA}/lock`);
+  await expect(backUp()).rejects.toThrow(/the volume is empty.*--force/);
+  expect([(await restic.restore(place, "data", "latest")).id, hasForgotten()]).toEqual(["00000000", false]);
+  await restic.backUp(after(full), { ...OPTIONS, refuseIfEmpty: false });
+  expect(hasForgotten()).toBe(true);
+});
 
 test("when removing old backups, davit clears a stale repository lock, and warns if a lock remains", async () => {
   host.sh("touch stale-lock");
