@@ -15,6 +15,7 @@ import type { Node } from "#core/model/records.ts";
 import type { BackupConsistency, BackupProgress } from "#core/model/volumes/volume-backup.ts";
 import type { State } from "#core/model/world.ts";
 import { forEachConcurrently } from "#images/streams.ts";
+import type { Slot } from "../controllers/work-queue.ts";
 import {
   createSnapshotOfMoment,
   type CreatedSnapshot,
@@ -22,6 +23,7 @@ import {
 } from "../volumes/clients/moment-snapshot.ts";
 import type { BackupTarget } from "../volumes/clients/repository-client.ts";
 import { type HoldMoment, type ReadAtOneMoment, SharedMoments } from "../volumes/clients/shared-moments.ts";
+import { readerSlotOf } from "../volumes/node-slots.ts";
 import type { ClusterBackupClient } from "./client.ts";
 import { holdOnNodes } from "./stack-moment.ts";
 
@@ -43,6 +45,11 @@ export type StackBackupInput = {
 
 type Found = PlannedData & { readonly label: string; readonly facts: DataFacts };
 type Result = { readonly data: Found; readonly created: CreatedSnapshot };
+
+/** The caller of `backUpStack` holds these slots. */
+export function readerSlotsOf({ data }: StackPlan): readonly Slot[] {
+  return data.flatMap(({ volume, node }) => (volume === undefined ? [] : readerSlotOf(volume, node)));
+}
 
 export async function backUpStack(input: StackBackupInput): Promise<StackEntry> {
   const { backup, plan } = input;

@@ -30,18 +30,18 @@ import type { Node } from "#core/model/records.ts";
 import type { BackupProgress } from "#core/model/volumes/volume-backup.ts";
 import { takesNoWrites } from "#core/protocol/restic-output.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
-import type { Job } from "../controllers/work-queue.ts";
+import type { FailedAttempt, JobControl, RetryPolicy, Slot } from "../controllers/work-queue.ts";
 import { type ClusterKeys, clusterTargetOf } from "../volumes/backup-targets.ts";
 import type { BackupTarget } from "../volumes/clients/repository-client.ts";
 import { type NodeSlots, readerSlotOf } from "../volumes/node-slots.ts";
-import { backUpStack } from "./back-up-stack.ts";
+import { backUpStack, readerSlotsOf } from "./back-up-stack.ts";
 import { type ClusterBackupClient, listRepository } from "./client.ts";
 import { type IndexInput, writeIndex } from "./write-index.ts";
 
 /** The clock may jump, so the schedule is checked even if the next run is far away. */
 const CHECK_INTERVAL_MS = 30_000;
 const WAIT_INTERVAL_MS = 1_000;
-const MAX_ATTEMPTS = 3;
+const POLICY: RetryPolicy = { permanentErrors: ["conflict", "invalid_input", "not_supported"], maxAttempts: 3 };
 
 export type ClusterBackupInput = ClusterKeys &
   Pick<IndexInput, "blobs" | "encryptedState" | "unrecordedSnapshots"> & {
@@ -53,28 +53,32 @@ export type ClusterBackupInput = ClusterKeys &
 /** What a run is doing, and why it waits or tries again. */
 export type RunActivity = Partial<BackupProgress> & { readonly step: string; readonly message?: string };
 
-/** What the controller knows of the active run. A restart only gives its steps new attempts. */
-type ActiveRun = RunRef & {
-  readonly abort: AbortController;
-  readonly failures: Map<string, number>;
-  readonly waitingSinceMs: Map<string, number>;
-  isOpen?: true;
-  activity?: RunActivity;
+/** What the controller knows of the active run. */
+type ActiveRun = RunRef & { readonly waitingSinceMs: Map<string, number>; isOpen?: true; activity?: RunActivity };
+
+type Step = {
+  readonly name: string;
+  /** Returns the update that gives the step up. */
+  readonly fail: (reason: string) => Update;
 };
 
 export class ClusterBackupController extends Controller {
   readonly #input: ClusterBackupInput;
   #active: ActiveRun | undefined;
-  #verification: AbortController | undefined;
-  #isWorking = false;
 
   constructor(context: ControllerContext, input: ClusterBackupInput) {
-    super(context, { name: "cluster-backups", wakeOn: ({ kind }) => kind === "cluster", retryMs: WAIT_INTERVAL_MS });
+    super(context, {
+      name: "cluster-backups",
+      wakeOn: ({ kind }) => kind === "cluster",
+      retryMs: WAIT_INTERVAL_MS,
+      slots: input.slots,
+    });
     this.#input = input;
   }
 
   get activity(): RunActivity | undefined {
-    return this.#active?.activity;
+    const active = this.#active;
+    return active?.activity && { ...active.activity, ...this.jobs.progressOf(active.id) };
   }
 
   protected override async reconcile(): Promise<NextRunMs> {
@@ -83,59 +87,49 @@ export class ClusterBackupController extends Controller {
     const startDue = startDueRun(this.#input.commandContext());
     if (startDue(queue.state).changes.length > 0) await queue.commit(startDue);
     const backup = clusterBackupOf(queue.state);
-    if (backup?.run?.id !== this.#active?.id || backup?.repository !== this.#active?.repository) {
-      this.#active?.abort.abort(new Error("the backup was cancelled"));
-      this.#active = undefined;
-    }
+    if (this.#active !== undefined && !this.#isCurrent(this.#active)) this.#active = undefined;
     if (backup === undefined) return undefined;
     if (backup.run !== undefined) {
-      this.#verification?.abort();
-      const job = this.#isWorking ? undefined : this.#nextStep(backup, backup.run);
-      if (job !== undefined) this.jobs.run(backup.run.id, job);
+      if (!this.jobs.isBusy) this.#startNextStep(backup, backup.run);
       return WAIT_INTERVAL_MS;
     }
     if (isVerificationDue(backup, clock.nowMs())) this.#startVerification(backup);
     return Math.max(WAIT_INTERVAL_MS, Math.min(CHECK_INTERVAL_MS, (backup.nextRun?.atMs ?? Infinity) - clock.nowMs()));
   }
 
-  override stop(reason?: string): void {
-    super.stop(reason);
-    this.#active?.abort.abort();
-    this.#verification?.abort();
+  #isCurrent({ id, repository }: RunRef): boolean {
+    const backup = clusterBackupOf(this.context.queue.state);
+    return backup?.run?.id === id && backup.repository === repository;
   }
 
-  /** Returns undefined if the run must wait. A stack that waits lets the others go first. */
-  #nextStep(backup: ClusterBackup, { id, finishedStacks }: ClusterBackupRun): Job | undefined {
-    const { queue, worldOf } = this.context;
+  /** A stack that waits lets the others go first. */
+  #startNextStep(backup: ClusterBackup, { id, finishedStacks }: ClusterBackupRun): void {
+    const { queue, clock, worldOf } = this.context;
     const { repository } = backup;
-    const active: ActiveRun = (this.#active ??= {
-      id,
-      repository,
-      abort: new AbortController(),
-      failures: new Map(),
-      waitingSinceMs: new Map(),
-    });
-    const endRun = (failure: string): Update => finishRun(active, { failure }, this.context.clock.nowMs());
+    const active: ActiveRun = (this.#active ??= { id, repository, waitingSinceMs: new Map() });
+    const endRun = (failure: string): Update => finishRun(active, { failure }, clock.nowMs());
+    const opening: Step = { name: "the repository", fail: endRun };
     const index = chooseIndexNode(worldOf(queue.state), repository);
-    if (index.kind !== "proceed") return this.#waitOrFail(active, "the repository", index, endRun);
+    if (index.kind !== "proceed") return void this.#waitOrFail(active, opening, index);
     if (active.isOpen !== true)
-      return this.#attempt(active, "the repository", endRun, () => this.#open(active, backup, index.node));
+      return this.#start(active, opening, ({ signal }) => this.#open(active, backup, index.node, signal));
     const stacks = [...dataByStack(queue.state, backup)].filter(([stack]) => !finishedStacks.includes(stack));
     if (stacks.length === 0)
-      return this.#attempt(active, "the index", endRun, () => this.#finish(active, backup, index.node));
+      return this.#start(active, { name: "the index", fail: endRun }, ({ signal }) =>
+        this.#finish(active, backup, index.node, signal),
+      );
     for (const [stack, data] of stacks) {
       // The other stacks would need minutes to fail in the same way.
-      const endStack = (failure: string): Update =>
-        takesNoWrites(failure) ? endRun(failure) : recordStack(active, stack, { failure });
+      const step: Step = {
+        name: stack,
+        fail: (failure) => (takesNoWrites(failure) ? endRun(failure) : recordStack(active, stack, { failure })),
+      };
       if (this.#waitsForOwnBackup(active, stack, data)) continue;
       const plan = planStack(worldOf(queue.state), stack, data, this.#mayWait(active, stack));
-      const job =
-        plan.kind === "proceed"
-          ? this.#attempt(active, stack, endStack, () => this.#backUp(active, backup, plan))
-          : this.#waitOrFail(active, stack, plan, endStack);
-      if (job !== undefined) return job;
+      if (plan.kind === "proceed")
+        return this.#start(active, step, (control) => this.#backUp(active, backup, plan, control), readerSlotsOf(plan));
+      if (this.#waitOrFail(active, step, plan) === "fail") return;
     }
-    return undefined;
   }
 
   /** This wait has no limit, because both backups may be due at the same time every night. */
@@ -149,63 +143,60 @@ export class ClusterBackupController extends Controller {
     return this.context.clock.bootMs() - (waitingSinceMs.get(step) ?? Infinity) < MAX_WAIT_MS;
   }
 
-  #waitOrFail(
-    active: ActiveRun,
-    step: string,
-    { kind, reason }: Obstacle,
-    fail: (reason: string) => Update,
-  ): Job | undefined {
+  #waitOrFail(active: ActiveRun, { name, fail }: Step, { kind, reason }: Obstacle): Obstacle["kind"] {
     const { queue, clock } = this.context;
-    if (kind === "fail" || !this.#mayWait(active, step))
-      return async () => {
-        await queue.commit(fail(reason));
-      };
-    if (!active.waitingSinceMs.has(step)) active.waitingSinceMs.set(step, clock.bootMs());
-    active.activity = { step, message: `waiting: ${reason}` };
-    return undefined;
+    if (kind === "fail" || !this.#mayWait(active, name)) {
+      this.jobs.run(active.id, async () => void (await queue.commit(fail(reason))), { step: name });
+      return "fail";
+    }
+    active.waitingSinceMs.getOrInsert(name, clock.bootMs());
+    active.activity = { step: name, message: `waiting: ${reason}` };
+    return "wait";
   }
 
-  #attempt(active: ActiveRun, step: string, fail: (reason: string) => Update, work: () => Promise<void>): Job {
-    return async () => {
-      this.#isWorking = true;
-      active.activity = { step };
-      try {
-        await work();
-        return undefined;
-      } catch (error) {
-        if (active.abort.signal.aborted) return undefined;
-        const isRefusal =
-          error instanceof DavitError && ["conflict", "invalid_input", "not_supported"].includes(error.code);
-        const reason = isRefusal && error.hint !== undefined ? `${reasonOf(error)}: ${error.hint}` : reasonOf(error);
-        const failures = (active.failures.get(step) ?? 0) + 1;
-        active.failures.set(step, failures);
-        active.activity = { step, message: `trying again: ${reason}` };
-        this.context.log.warn("a step of the cluster's backup failed", { step, reason });
-        if (!isRefusal && failures < MAX_ATTEMPTS) return { reason };
-        await this.context.queue.commit(fail(reason));
-        return undefined;
-      } finally {
-        this.#isWorking = false;
-      }
+  #start(
+    active: ActiveRun,
+    { name, fail }: Step,
+    work: (control: JobControl) => Promise<undefined>,
+    slots: readonly Slot[] = [],
+  ): void {
+    const { queue, log } = this.context;
+    const onFailure = async ({ error, isPermanent, isLast }: FailedAttempt): Promise<void> => {
+      const hint = isPermanent && error instanceof DavitError ? error.hint : undefined;
+      const reason = hint === undefined ? reasonOf(error) : `${reasonOf(error)}: ${hint}`;
+      active.activity = { step: name, message: `trying again: ${reason}` };
+      log.warn("a step of the cluster's backup failed", { step: name, reason });
+      if (isLast) await queue.commit(fail(reason));
     };
+    const job = (control: JobControl): Promise<undefined> => {
+      active.activity = { step: name };
+      return work(control);
+    };
+    this.jobs.run(active.id, job, {
+      step: name,
+      slots,
+      isWanted: () => this.#isCurrent(active),
+      policy: POLICY,
+      onFailure,
+    });
   }
 
   #targetOf(backup: ClusterBackup, node: Node, label: string, signal: AbortSignal): BackupTarget {
     return { ...clusterTargetOf({ ...this.#input, state: this.context.queue.state }, backup, node, label), signal };
   }
 
-  async #open(active: ActiveRun, backup: ClusterBackup, node: Node): Promise<void> {
-    await this.#list(active, backup, node);
+  async #open(active: ActiveRun, backup: ClusterBackup, node: Node, signal: AbortSignal): Promise<undefined> {
+    await this.#list(backup, node, signal);
     // A removal of old backups that was killed has left a lock, which only its own node can tell from a living one.
-    const target = this.#targetOf(backup, node, INDEX_LABEL, active.abort.signal);
+    const target = this.#targetOf(backup, node, INDEX_LABEL, signal);
     await (await this.#input.client.open(target)).run("unlockRepository", {});
     active.isOpen = true;
   }
 
   /** A missing repository is not made again, because its disk may only be unmounted. */
-  async #list({ abort }: ActiveRun, backup: ClusterBackup, node: Node): Promise<readonly ListedSnapshot[]> {
+  async #list(backup: ClusterBackup, node: Node, signal: AbortSignal): Promise<readonly ListedSnapshot[]> {
     const { repository, run } = backup;
-    const listing = await listRepository(this.#input.client, this.#targetOf(backup, node, INDEX_LABEL, abort.signal));
+    const listing = await listRepository(this.#input.client, this.#targetOf(backup, node, INDEX_LABEL, signal));
     if (listing === undefined)
       throw new DavitError("conflict", `${repository} no longer has the cluster's backups`, {
         hint: `check that its disk is mounted. To begin again there, run davit backup --to ${repository}`,
@@ -221,42 +212,35 @@ export class ClusterBackupController extends Controller {
     return listing;
   }
 
-  async #backUp(active: ActiveRun, backup: ClusterBackup, plan: StackPlan): Promise<void> {
+  async #backUp(active: ActiveRun, backup: ClusterBackup, plan: StackPlan, control: JobControl): Promise<undefined> {
     const { queue, clock, worldOf } = this.context;
-    const { client, slots, commandContext } = this.#input;
+    const { client, commandContext } = this.#input;
     const { stack } = plan;
-    const { signal } = active.abort;
-    const readerSlots = plan.data.flatMap(({ volume, node }) =>
-      volume === undefined ? [] : readerSlotOf(volume, node),
-    );
-    const entry = await slots.during(readerSlots, () =>
-      backUpStack({
-        client,
-        state: queue.state,
-        backup,
-        plan,
-        signal,
-        targetOf: (node, label) => this.#targetOf(backup, node, label, signal),
-        newId: commandContext().newId,
-        nowMs: () => clock.nowMs(),
-        onProgress: (progress) => void (active.activity = { step: stack, ...progress }),
-      }),
-    );
+    const entry = await backUpStack({
+      ...control,
+      client,
+      state: queue.state,
+      backup,
+      plan,
+      targetOf: (node, label) => this.#targetOf(backup, node, label, control.signal),
+      newId: commandContext().newId,
+      nowMs: () => clock.nowMs(),
+    });
     const now = planStack(worldOf(queue.state), stack, dataByStack(queue.state, backup).get(stack) ?? [], false);
     if (!isStillValid(plan, now))
       throw new DavitError("unavailable", now.kind === "proceed" ? "it was changed during its backup" : now.reason);
     await queue.commit(recordStack(active, stack, { entry }));
   }
 
-  async #finish(active: ActiveRun, backup: ClusterBackup, node: Node): Promise<void> {
+  async #finish(active: ActiveRun, backup: ClusterBackup, node: Node, signal: AbortSignal): Promise<undefined> {
     const { queue, clock } = this.context;
     const warnings = await writeIndex({
       ...this.#input,
       queue,
       run: active,
       nowMs: () => clock.nowMs(),
-      targetOf: (label) => this.#targetOf(backup, node, label, active.abort.signal),
-      list: () => this.#list(active, backup, node),
+      targetOf: (label) => this.#targetOf(backup, node, label, signal),
+      list: () => this.#list(backup, node, signal),
       onStep: (step) => void (active.activity = { step }),
     });
     await queue.commit(finishRun(active, { warnings }, clock.nowMs()));
@@ -266,15 +250,18 @@ export class ClusterBackupController extends Controller {
     const { queue, clock, worldOf } = this.context;
     const index = chooseIndexNode(worldOf(queue.state), backup.repository);
     if (index.kind !== "proceed") return;
-    this.jobs.run("verification", async () => {
-      const { signal } = (this.#verification = new AbortController());
-      const check = async (): Promise<unknown> =>
-        await (
-          await this.#input.client.open(this.#targetOf(backup, index.node, INDEX_LABEL, signal))
-        ).run("checkRepository", {});
-      const failure = await check().then(() => undefined, reasonOf);
-      if (!signal.aborted) await queue.commit(recordRepositoryVerified(backup.repository, failure, clock.nowMs()));
-      return undefined;
+    const record = (failure: string | undefined): Promise<unknown> =>
+      queue.commit(recordRepositoryVerified(backup.repository, failure, clock.nowMs()));
+    const verify = async ({ signal }: JobControl): Promise<undefined> => {
+      const target = this.#targetOf(backup, index.node, INDEX_LABEL, signal);
+      await (await this.#input.client.open(target)).run("checkRepository", {});
+      signal.throwIfAborted();
+      await record(undefined);
+    };
+    this.jobs.run("verification", verify, {
+      isWanted: () => clusterBackupOf(queue.state)?.run === undefined,
+      policy: { maxAttempts: 1 },
+      onFailure: ({ reason }) => record(reason),
     });
   }
 }

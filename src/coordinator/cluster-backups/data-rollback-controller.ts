@@ -2,7 +2,7 @@
 // and exchanges the data once the planner has stopped the stack. Each step can be repeated.
 
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
-import { DavitError, isNoSpaceError, kindOf, reasonOf } from "#core/base/errors.ts";
+import { DavitError, kindOf, reasonOf } from "#core/base/errors.ts";
 import type { CommandContext, Update } from "#core/commands/base/command.ts";
 import {
   beginStop,
@@ -23,43 +23,43 @@ import { incomingFolderOf } from "#core/protocol/cluster-backup-calls.ts";
 import type { ActivateResponse } from "#core/protocol/volume-store-calls.ts";
 import { forEachConcurrently } from "#images/streams.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
-import type { Retry } from "../controllers/work-queue.ts";
-import { type ClusterKeys, clusterTargetOf } from "../volumes/backup-targets.ts";
+import type { RetryPolicy, Slot } from "../controllers/work-queue.ts";
+import { type ClusterKeys, clusterRepositoryNode, clusterTargetOf } from "../volumes/backup-targets.ts";
 import type { VolumeStoreClient } from "../volumes/clients/volume-store-client.ts";
+import { type NodeSlots, slotsFor } from "../volumes/node-slots.ts";
 import type { ClusterBackupClient } from "./client.ts";
 
 const CHECK_INTERVAL_MS = 1_000;
 /** Enough for an agent or the coordinator to restart. */
 const MAX_NODE_WAIT_MS = 60_000;
-const MAX_ATTEMPTS = 3;
+/** An exchange has no such policy: the stack has stopped by then, and so it is never given up. */
+const PREPARATION_POLICY: RetryPolicy = {
+  permanentErrors: ["conflict", "no_space", "no_space_for_both"],
+  maxAttempts: 3,
+};
 const RESTORES_AT_ONCE = 4;
 
 export type DataRollbackInput = ClusterKeys & {
   readonly client: ClusterBackupClient;
+  readonly slots: NodeSlots;
   readonly store: Pick<VolumeStoreClient, "prepareImage" | "swapInStagedData">;
   readonly commandContext: () => CommandContext;
 };
 
-/** A restart only gives a preparation new attempts. */
-type Preparation = { abort: AbortController; failures: number; waitingSinceMs?: number | undefined };
-
 export class DataRollbackController extends Controller {
   readonly #input: DataRollbackInput;
-  readonly #preparations = new Map<string, Preparation>();
+  /** Since when each preparation has waited for a node. */
+  readonly #waitingSinceMs = new Map<string, number>();
 
   constructor(context: ControllerContext, input: DataRollbackInput) {
-    super(context, { name: "data-rollbacks", wakeOn: "any change", retryMs: CHECK_INTERVAL_MS });
+    super(context, { name: "data-rollbacks", wakeOn: "any change", retryMs: CHECK_INTERVAL_MS, slots: input.slots });
     this.#input = input;
   }
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { queue, clock, worldOf } = this.context;
     const rollbacks = dataRollbacksOf(queue.state).filter(isUnfinished);
-    for (const [id, { abort }] of this.#preparations)
-      if (!rollbacks.some((one) => one.id === id && one.stage === "preparing")) {
-        abort.abort();
-        this.#preparations.delete(id);
-      }
+    for (const id of this.#waitingSinceMs.keys()) if (!this.#isPreparing(id)) this.#waitingSinceMs.delete(id);
     for (const rollback of rollbacks) {
       if (rollback.stage === "preparing") this.#startPreparation(rollback);
       if (rollback.stage === "swapping") {
@@ -71,9 +71,8 @@ export class DataRollbackController extends Controller {
     return rollbacks.length === 0 ? undefined : CHECK_INTERVAL_MS;
   }
 
-  override stop(reason?: string): void {
-    super.stop(reason);
-    for (const { abort } of this.#preparations.values()) abort.abort();
+  #isPreparing(id: string): boolean {
+    return dataRollbacksOf(this.context.queue.state).some((one) => one.id === id && one.stage === "preparing");
   }
 
   async #commitIfNeeded(update: Update): Promise<void> {
@@ -83,40 +82,48 @@ export class DataRollbackController extends Controller {
 
   #startPreparation(rollback: DataRollback): void {
     const { queue, clock, worldOf } = this.context;
-    const preparation = this.#preparations.get(rollback.id) ?? { abort: new AbortController(), failures: 0 };
-    this.#preparations.set(rollback.id, preparation);
+    const { id } = rollback;
     const obstacle = findObstacle(worldOf(queue.state), rollback);
-    preparation.waitingSinceMs = obstacle && (preparation.waitingSinceMs ?? clock.bootMs());
-    if (obstacle === undefined) return this.jobs.run(rollback.id, () => this.#prepare(rollback, preparation));
-    if (obstacle.kind === "wait" && clock.bootMs() - (preparation.waitingSinceMs ?? 0) < MAX_NODE_WAIT_MS) return;
-    preparation.abort.abort();
-    this.jobs.run(rollback.id, () => this.#fail(rollback, obstacle.reason));
+    if (obstacle === undefined) {
+      this.#waitingSinceMs.delete(id);
+      this.jobs.run(id, ({ signal }) => this.#prepare(rollback, signal), {
+        isWanted: () => this.#isPreparing(id),
+        policy: PREPARATION_POLICY,
+        onFailure: async ({ reason, isLast }) => isLast && (await this.#fail(rollback, reason)),
+      });
+      return;
+    }
+    const waitedMs = clock.bootMs() - this.#waitingSinceMs.getOrInsert(id, clock.bootMs());
+    if (obstacle.kind === "wait" && waitedMs < MAX_NODE_WAIT_MS) return;
+    this.jobs.cancel(id);
+    this.jobs.run(id, () => this.#fail(rollback, obstacle.reason));
   }
 
-  async #prepare(rollback: DataRollback, preparation: Preparation): Promise<Retry | undefined> {
+  async #prepare(rollback: DataRollback, cancellation: AbortSignal): Promise<undefined> {
     const { queue, worldOf } = this.context;
-    const { store, commandContext } = this.#input;
-    const abort = (preparation.abort = new AbortController());
+    const { store, slots, commandContext } = this.#input;
+    const failure = new AbortController();
+    const signal = AbortSignal.any([cancellation, failure.signal]);
     const images = imagesToFetch(queue.state, rollback).map(async ({ nodeId, request }) => {
-      const node = this.#nodeOf(nodeId);
-      await store.prepareImage(node, request);
+      await store.prepareImage(this.#nodeOf(nodeId), request);
     });
     const data = forEachConcurrently(rollback.items, RESTORES_AT_ONCE, (item) =>
-      this.#fetch(rollback, item, abort.signal),
+      slots.whenFree(this.#slotsOf(rollback, item), signal, () => this.#fetch(rollback, item, signal)),
     );
     try {
       await Promise.all([data, ...images]);
-      await queue.commit(beginStop(rollback, worldOf, commandContext()));
-      return undefined;
     } catch (error) {
-      const wasCancelled = abort.signal.aborted;
-      abort.abort();
+      failure.abort();
       await data.catch(() => undefined);
-      if (wasCancelled) return undefined;
-      const isRefusal = isNoSpaceError(error) || (error instanceof DavitError && error.code === "conflict");
-      const reason = reasonOf(error);
-      return isRefusal || ++preparation.failures >= MAX_ATTEMPTS ? await this.#fail(rollback, reason) : { reason };
+      throw error;
     }
+    await queue.commit(beginStop(rollback, worldOf, commandContext()));
+  }
+
+  #slotsOf({ stack }: DataRollback, { nodeId }: RollbackItem): readonly Slot[] {
+    const { state } = this.context.queue;
+    const backup = clusterBackupOf(state);
+    return slotsFor(state, "restores", stack, [state.node.get(nodeId), backup && clusterRepositoryNode(state, backup)]);
   }
 
   /** Another controller deletes the staging volumes. A node that is away keeps its folder until the next attempt. */
@@ -161,20 +168,20 @@ export class DataRollbackController extends Controller {
     const { queue, worldOf } = this.context;
     const action = swapActionOf(worldOf(queue.state), rollback, item);
     if (action !== "fetch" && action !== "swap") return;
-    this.jobs.run(item.id, async () => {
-      try {
-        if (action === "fetch") await this.#fetch(rollback, item);
-        const result =
-          action === "fetch"
-            ? { state: "staged" as const }
-            : { state: "swapped" as const, ...(await this.#swap(item)) };
-        await queue.commit(recordItem(rollback, item, result));
-        return;
-      } catch (error) {
-        const [failure, state] = [reasonOf(error), kindOf(error) === "staged_data_missing" ? "pending" : item.state];
-        await queue.commit(recordItem(rollback, item, { state, failure }));
-        return { reason: failure };
-      }
+    const advance = async (): Promise<undefined> => {
+      if (action === "fetch") await this.#fetch(rollback, item);
+      const result =
+        action === "fetch" ? { state: "staged" as const } : { state: "swapped" as const, ...(await this.#swap(item)) };
+      await queue.commit(recordItem(rollback, item, result));
+    };
+    this.jobs.run(item.id, advance, {
+      slots: this.#slotsOf(rollback, item),
+      // The stack is stopped.
+      isUrgent: true,
+      onFailure: ({ error, reason }) => {
+        const state = kindOf(error) === "staged_data_missing" ? "pending" : item.state;
+        return queue.commit(recordItem(rollback, item, { state, failure: reason }));
+      },
     });
   }
 

@@ -3,7 +3,7 @@
 
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
 import { IMAGE_LABEL } from "#core/backups/cluster/repository.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { chooseIndexNode, nodeObstacle } from "#core/commands/backups/cluster-run-plan.ts";
 import { rebuildOf } from "#core/facts/cluster/rebuild.ts";
 import { isWithin } from "#core/facts/volumes/host-folders.ts";
@@ -11,15 +11,15 @@ import type { ClusterBackup } from "#core/model/cluster/cluster-backup.ts";
 import type { Rebuild, RebuildItem } from "#core/model/cluster/rebuild.ts";
 import type { Node } from "#core/model/records.ts";
 import { blobsOf } from "#core/model/services/image.ts";
-import type { BackupProgress } from "#core/model/volumes/volume-backup.ts";
 import { volumeByName } from "#core/model/world.ts";
 import { isSettledOtherwise, itemKey, recordItem, successorOf } from "#core/restore/rebuild/steps.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import { type ByteStream, inParts } from "#images/streams.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
-import type { Retry } from "../controllers/work-queue.ts";
+import type { JobControl, Retry } from "../controllers/work-queue.ts";
 import { dockerLabelsOf } from "../volumes/activation.ts";
-import { type ClusterKeys, clusterTargetOf } from "../volumes/backup-targets.ts";
+import { type ClusterKeys, clusterRepositoryNode, clusterTargetOf } from "../volumes/backup-targets.ts";
+import { type NodeSlots, slotsFor } from "../volumes/node-slots.ts";
 import type { ClusterBackupClient } from "./client.ts";
 
 const CHECK_INTERVAL_MS = 1_000;
@@ -28,6 +28,7 @@ const UPLOADER = "rebuild";
 
 export type RebuildInput = ClusterKeys & {
   readonly client: ClusterBackupClient;
+  readonly slots: NodeSlots;
   readonly blobs: Pick<BlobStore, "receive" | "sizeOf" | "discardPartial">;
 };
 
@@ -35,26 +36,24 @@ type ItemResult = Pick<RebuildItem, "state" | "reason">;
 
 export class RebuildController extends Controller {
   readonly #input: RebuildInput;
-  /** The items that are being restored, by their key. */
-  readonly #running = new Map<string, { readonly node: Node; readonly abort: AbortController; doneBytes: number }>();
   /** The folders that were left out of the backup, and were not on the new host either. */
   readonly #absentFolders = new Set<string>();
 
   constructor(context: ControllerContext, input: RebuildInput) {
-    super(context, { name: "rebuild", wakeOn: ({ kind }) => kind === "cluster", retryMs: CHECK_INTERVAL_MS });
+    const { slots } = input;
+    super(context, { name: "rebuild", wakeOn: ({ kind }) => kind === "cluster", retryMs: CHECK_INTERVAL_MS, slots });
     this.#input = input;
   }
 
   /** Returns how much of the running restores has arrived. */
   get arrivedBytes(): number {
-    return this.#running.values().reduce((sum, { doneBytes }) => sum + doneBytes, 0);
+    return this.jobs.doneBytes;
   }
 
   protected override reconcile(): NextRunMs {
     const { queue } = this.context;
     const [rebuild, backup] = [rebuildOf(queue.state), clusterBackupOf(queue.state)];
-    const open = rebuild?.hasNodes === true ? rebuild.items.filter(({ state }) => state !== "restored") : [];
-    for (const [key, { abort }] of this.#running) if (!open.some((item) => itemKey(item) === key)) abort.abort();
+    const open = openItemsOf(rebuild);
     if (rebuild === undefined || backup === undefined || open.length === 0) return undefined;
     for (const item of open) {
       const key = itemKey(item);
@@ -101,43 +100,45 @@ export class RebuildController extends Controller {
         this.jobs.run(`${itemKey(item)} waits`, async () => {
           await queue.commit(recordItem(item, { state: "pending", reason }));
         });
-    } else if (place.kind === "proceed") {
-      const busy = [...this.#running.values()].filter(({ node }) => node.id === place.node.id);
-      // A repeated command has cleared the reason, and need not wait for the end of the backoff.
-      const key = `${itemKey(item)} ${item.reason === undefined ? "" : "again"}`;
-      if (busy.length < RESTORES_PER_NODE && !this.#running.has(itemKey(item)))
-        this.jobs.run(key, () => this.#attempt(backup, item, place.node));
-    }
+    } else if (place.kind === "proceed") this.#startRestore(backup, item, place.node);
   }
 
-  async #attempt(backup: ClusterBackup, item: RebuildItem, node: Node): Promise<Retry | undefined> {
-    const running = { node, abort: new AbortController(), doneBytes: 0 };
-    this.#running.set(itemKey(item), running);
-    const onProgress = ({ doneBytes }: BackupProgress): void =>
-      void (running.doneBytes = Math.min(doneBytes, item.bytes));
-    const { signal } = running.abort;
-    try {
-      const result = await this.#restore(backup, item, node, { signal, onProgress }).catch(
-        (error: unknown): ItemResult => ({ state: "pending", reason: reasonOf(error) }),
-      );
-      if (this.isStopped || signal.aborted) return undefined;
-      await this.context.queue.commit(recordItem(item, result));
+  #startRestore(backup: ClusterBackup, item: RebuildItem, node: Node): void {
+    const { queue } = this.context;
+    const key = itemKey(item);
+    const restore = async ({ signal, onProgress }: JobControl): Promise<Retry | undefined> => {
+      const result = await this.#restore(backup, item, node, {
+        signal,
+        onProgress: ({ doneBytes }) =>
+          onProgress({ doneBytes: Math.min(doneBytes, item.bytes), totalBytes: item.bytes }),
+      });
+      signal.throwIfAborted();
+      await queue.commit(recordItem(item, result));
       return result.reason === undefined ? undefined : { reason: result.reason };
-    } finally {
-      this.#running.delete(itemKey(item));
-    }
+    };
+    // A repeated command has cleared the reason, and need not wait for the end of the backoff.
+    const [firstKey, againKey] = [`${key} first`, `${key} again`];
+    if (this.jobs.isRunning(firstKey) || this.jobs.isRunning(againKey)) return;
+    this.jobs.run(item.reason === undefined ? firstKey : againKey, restore, {
+      slots: [
+        { key: `${node.id} rebuild`, max: RESTORES_PER_NODE, noun: "restores", nodeName: node.name },
+        ...slotsFor(queue.state, "restores", undefined, [node, clusterRepositoryNode(queue.state, backup)]),
+      ],
+      isWanted: () => openItemsOf(rebuildOf(queue.state)).some((one) => itemKey(one) === key),
+      onFailure: ({ reason }) => queue.commit(recordItem(item, { state: "pending", reason })),
+    });
   }
 
   async #restore(
     backup: ClusterBackup,
     { kind, name, source, snapshot = "", isFile }: RebuildItem,
     node: Node,
-    options: { readonly signal: AbortSignal; readonly onProgress: (progress: BackupProgress) => void },
+    control: JobControl,
   ): Promise<ItemResult> {
     const { state } = this.context.queue;
     const { client } = this.#input;
     const label = kind === "image" ? IMAGE_LABEL : name;
-    const target = { ...clusterTargetOf({ ...this.#input, state }, backup, node, label), ...options };
+    const target = { ...clusterTargetOf({ ...this.#input, state }, backup, node, label), ...control };
     const { run } = await client.open(target);
     if (kind === "image") {
       await this.#receiveImage(source, client.load(target, snapshot));
@@ -170,4 +171,8 @@ export class RebuildController extends Controller {
         throw new DavitError("unavailable", "its backup is incomplete");
     }
   }
+}
+
+function openItemsOf(rebuild: Rebuild | undefined): readonly RebuildItem[] {
+  return rebuild?.hasNodes === true ? rebuild.items.filter(({ state }) => state !== "restored") : [];
 }

@@ -23,8 +23,7 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import { clusterTargetOf } from "../volumes/backup-targets.ts";
 import type { BackupTarget } from "../volumes/clients/repository-client.ts";
 import type { VolumeStoreClient } from "../volumes/clients/volume-store-client.ts";
-import { readerSlotOf, type Slot } from "../volumes/node-slots.ts";
-import { backUpStack } from "./back-up-stack.ts";
+import { backUpStack, readerSlotsOf } from "./back-up-stack.ts";
 import { listRepository } from "./client.ts";
 import type { ClusterBackupInput } from "./cluster-backup-controller.ts";
 
@@ -205,13 +204,11 @@ export class UpdateBackupController extends Controller {
     const { queue, clock } = this.context;
     const { client, slots, commandContext } = this.#input;
     const { signal } = attempt.abort;
-    const slotsOf = ({ data }: StackPlan): readonly Slot[] =>
-      data.flatMap(({ volume, node }) => (volume === undefined ? [] : readerSlotOf(volume, node)));
-    while (slots.findFull(slotsOf(this.#plan(stack, backup))) !== undefined && !signal.aborted)
+    while (slots.findFull(readerSlotsOf(this.#plan(stack, backup))) !== undefined && !signal.aborted)
       await clock.sleep(CHECK_INTERVAL_MS);
     signal.throwIfAborted();
     const plan = this.#plan(stack, backup);
-    const entry = await slots.during(slotsOf(plan), () =>
+    const entry = await slots.during(readerSlotsOf(plan), () =>
       backUpStack({
         client,
         state: queue.state,

@@ -10,7 +10,7 @@ import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import { Loop } from "#ports/loop.ts";
 import type { CommitQueue } from "../base/commit-queue.ts";
-import { WorkQueue } from "./work-queue.ts";
+import { type SlotCounter, WorkQueue } from "./work-queue.ts";
 
 const DEFAULT_RETRY_MS = 5_000;
 
@@ -37,6 +37,8 @@ export type ControllerOptions = {
   readonly retryMs?: number;
   /** By default the first run begins immediately after `start`. */
   readonly firstRunAfterMs?: number;
+  /** Needed if jobs have slots. */
+  readonly slots?: SlotCounter;
 };
 
 /** Milliseconds until the next run, or undefined to wait for a wake-up. */
@@ -66,6 +68,7 @@ export abstract class Controller {
     this.#loop = new Loop({ clock, retryMs, run: () => this.#run(), onError: (error) => this.#recordFailure(error) });
     this.jobs = new WorkQueue({
       clock,
+      slots: options.slots,
       onReady: () => this.wake(),
       onError: (job, reason) => log.error("background work failed and will be retried", { job, reason }),
     });
@@ -97,7 +100,7 @@ export abstract class Controller {
    */
   async flush(): Promise<void> {}
 
-  /** Lets running work finish, but starts no new work. */
+  /** Starts no new work. Running jobs finish, unless they heed their signal. */
   stop(_reason?: string): void {
     this.#unsubscribe?.();
     this.#loop.stop();
@@ -141,6 +144,7 @@ export abstract class Controller {
 
   async #run(): Promise<NextRunMs> {
     if (this.isStopped) return undefined;
+    this.jobs.cancelUnwanted();
     const nextRunMs = await this.reconcile();
     this.#lastResult = { atMs: this.context.clock.nowMs(), consecutiveFailures: 0 };
     return nextRunMs;

@@ -82,8 +82,7 @@ export function clusterTargetOf(
       "conflict",
       `${node.name} is an edge node, which never gets the login for the cluster's backups`,
     );
-  const repositoryNode =
-    repository.kind === "node" ? state.node.values().find(({ name }) => name === repository.node) : undefined;
+  const repositoryNode = clusterRepositoryNode(state, settings);
   if (repository.kind === "node" && repositoryNode === undefined)
     throw new DavitError("conflict", `there is no node ${repository.node}, where the backups are`);
   const login = Object.entries(settings.login).map(([variable, value]) => [variable, decrypt(value)]);
@@ -98,6 +97,12 @@ export function clusterTargetOf(
     sftpNode: sftpNodeOf(state, repository),
     secrets: { ...Object.fromEntries(login), RESTIC_PASSWORD: btoa(recoveryPassword(recoveryKey, CLUSTER_FOLDER)) },
   };
+}
+
+/** Returns the node that holds the cluster's backups, if they are on a node. */
+export function clusterRepositoryNode(state: State, settings: RepositorySettings): Node | undefined {
+  const repository = parseRepository(settings.repository);
+  return repository?.kind === "node" ? state.node.values().find(({ name }) => name === repository.node) : undefined;
 }
 
 function failedBackupsOf(state: State, name: string): FailedBackups {

@@ -5,6 +5,7 @@
 import { confinedPatternsOf } from "#core/facts/access/confined-stacks.ts";
 import type { Node, Volume } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
+import type { Slot } from "../controllers/work-queue.ts";
 
 const MAX_OF_KIND_FOR_CONFINED_PATTERN = 4;
 const MAX_OF_KIND_FOR_OTHER_STACKS = 16;
@@ -14,9 +15,6 @@ const MAX_TOTAL = { confined: 20, all: 40 };
 const MAX_TOTAL_FOR_RESTORE = { confined: 24, all: 48 };
 
 type WorkKind = "backups" | "restores" | "moves" | "deletions";
-
-/** One count that an operation adds to. `noun` names what is counted, for messages. */
-export type Slot = { readonly key: string; readonly max: number; readonly noun: string; readonly nodeName: string };
 
 export function slotsFor(
   state: State,
@@ -44,11 +42,12 @@ export function readerSlotOf({ id, name }: Volume, nodeName: string): Slot {
   return { key: `reader ${id}`, max: 1, noun: `backup of ${name}`, nodeName };
 }
 
-/** The volume controllers share one instance. */
+/** The controllers of volumes and backups share one instance. */
 export class NodeSlots {
   readonly #running = new Set<ReadonlySet<string>>();
   readonly #onFree: (() => void) | undefined;
   #isAwaited = false;
+  #nextEnd = Promise.withResolvers<void>();
 
   /** `onFree` is called when an operation ends after another has found a slot full. */
   constructor(onFree?: () => void) {
@@ -62,6 +61,18 @@ export class NodeSlots {
     return full;
   }
 
+  /** For one of several operations of a job. It holds no slot while it waits, so operations cannot block each other. */
+  async whenFree<Result>(
+    slots: readonly Slot[],
+    signal: AbortSignal,
+    operation: () => Promise<Result>,
+  ): Promise<Result> {
+    const aborted = new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
+    while (!signal.aborted && this.findFull(slots) !== undefined) await Promise.race([this.#nextEnd.promise, aborted]);
+    signal.throwIfAborted();
+    return await this.during(slots, operation);
+  }
+
   async during<Result>(slots: readonly Slot[], operation: () => Promise<Result>): Promise<Result> {
     const keys = new Set(slots.map(({ key }) => key));
     this.#running.add(keys);
@@ -71,6 +82,8 @@ export class NodeSlots {
       this.#running.delete(keys);
       if (this.#isAwaited) {
         this.#isAwaited = false;
+        this.#nextEnd.resolve();
+        this.#nextEnd = Promise.withResolvers();
         this.#onFree?.();
       }
     }

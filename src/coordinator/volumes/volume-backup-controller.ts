@@ -11,7 +11,7 @@ import { beginBackup, heldUntilMs, planBackup, repositoryCreation, settleBackup 
 import { isLossReported, isListingDue, type ListingAttempt } from "#core/backups/presence.ts";
 import { isRepositoryMissing, backupRecordOf, repositoryOf, ownsRepository } from "#core/backups/volume-backups.ts";
 import { volumeWrittenBy } from "#core/backups/written-by.ts";
-import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
+import { DavitError, kindOf, reasonOf } from "#core/base/errors.ts";
 import type { NodeId, VolumeId } from "#core/base/ids.ts";
 import { storeSecret } from "#core/commands/access/secret-values.ts";
 import {
@@ -59,23 +59,17 @@ import {
 import { applyChanges, copyState, type State } from "#core/model/world.ts";
 import type { SnapshotFiles, SnapshotFilesRequest } from "#core/protocol/backup-calls.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
-import type { Retry } from "../controllers/work-queue.ts";
+import type { FailedAttempt, JobControl, RetryPolicy, Slot } from "../controllers/work-queue.ts";
 import { clusterTargetOf, type ReadyBackup, sourceTargetOf, type Target, volumeTargetOf } from "./backup-targets.ts";
 import type { ResticClient } from "./clients/restic-client.ts";
 import { type ReadAtOneMoment, SharedMoments } from "./clients/shared-moments.ts";
-import { type NodeSlots, readerSlotOf, type Slot, slotsFor } from "./node-slots.ts";
+import { type NodeSlots, readerSlotOf, slotsFor } from "./node-slots.ts";
 
 /** Maximum time between schedule checks. It applies even if the next run is far away, because the clock may jump. */
 const CHECK_INTERVAL_MS = 30_000;
 const MIN_DELAY_MS = 1_000;
-/** Errors that a retry cannot fix. */
-const PERMANENT_ERRORS: ReadonlySet<ErrorCode> = new Set([
-  "invalid_input",
-  "conflict",
-  "not_found",
-  "not_supported",
-  "in_use",
-]);
+/** The run's record counts the attempts. */
+const POLICY: RetryPolicy = { permanentErrors: ["invalid_input", "conflict", "not_found", "not_supported", "in_use"] };
 
 /**
  * A placeholder for the volume ID when backups are listed without a volume. The ID names the working directory on the
@@ -97,17 +91,12 @@ export type VolumeBackupControllerInput = {
 
 export class VolumeBackupController extends Controller {
   readonly #input: VolumeBackupControllerInput;
-  /** The restores that a node is working on. Each is aborted when its run is cancelled or replaced. */
-  readonly #restores = new Map<VolumeId, { readonly runId: string; readonly abort: AbortController }>();
-  /** The trial restores that are under way. A real restore aborts one, which may wait minutes for a program. */
-  readonly #trials = new Map<VolumeId, AbortController>();
   /** When each volume's last backup was last looked for. Only a changed result is stored. */
   readonly #listings = new Map<VolumeId, ListingAttempt>();
-  readonly #progress = new Map<VolumeId, BackupProgress>();
   readonly #moments = new SharedMoments();
 
   constructor(context: ControllerContext, input: VolumeBackupControllerInput) {
-    super(context, { name: "volume-backups", wakeOn: "any change", retryMs: MIN_DELAY_MS });
+    super(context, { name: "volume-backups", wakeOn: "any change", retryMs: MIN_DELAY_MS, slots: input.slots });
     this.#input = input;
   }
 
@@ -116,10 +105,6 @@ export class VolumeBackupController extends Controller {
     const { nowMs, nextRunTime, newId } = this.#input.commandContext();
     const startDue = startDueBackups({ worldOf, nowMs, nextRunTime, newId });
     if (startDue(queue.state).changes.length > 0) await queue.commit(startDue);
-    for (const [id, { runId, abort }] of this.#restores)
-      if (queue.state.volumeBackup.get(id)?.run?.id !== runId) abort.abort(new Error("the restore was cancelled"));
-    for (const [id, abort] of this.#trials)
-      if (queue.state.volumeBackup.get(id)?.run?.kind === "restore") abort.abort();
     this.#startRuns();
     this.#startChecks(nowMs);
     this.#startListings(nowMs);
@@ -196,7 +181,7 @@ export class VolumeBackupController extends Controller {
 
   /** Returns how far the volume's running backup has read its files, if its node has said so. */
   progressOf(id: VolumeId): BackupProgress | undefined {
-    return this.#progress.get(id);
+    return this.jobs.progressOf(id);
   }
 
   /**
@@ -211,15 +196,20 @@ export class VolumeBackupController extends Controller {
     for (const { record, run } of pending.sort((a, b) => compareRuns(a.run, b.run))) {
       const { id } = record;
       const readiness = backupReadiness(worldOf(queue.state), record, run);
-      const slots = slotsOfBackup(queue.state, readiness, run);
-      const full = this.jobs.isRunning(id) ? undefined : this.#input.slots.findFull(slots);
+      const full =
+        readiness.kind === "wait"
+          ? undefined
+          : this.jobs.run(id, (control) => this.#execute(id, run, readiness, control), {
+              slots: slotsOfBackup(queue.state, readiness, run),
+              isWanted: () => queue.state.volumeBackup.get(id)?.run?.id === run.id,
+              policy: POLICY,
+              onFailure: (attempt) => this.#recordFailure(id, run, attempt),
+            });
       const reason =
         readiness.kind === "wait"
           ? readiness.reason
           : full && `${full.nodeName} is busy with ${full.max} other ${full.noun}`;
-      if (reason === undefined)
-        this.jobs.run(id, () => this.#input.slots.during(slots, () => this.#attemptRun(id, run, readiness)));
-      else if (run.message !== reason)
+      if (reason !== undefined && run.message !== reason)
         this.jobs.run(`${id} waits`, async () => {
           await queue.commit(recordWaitReason(id, run.id, reason));
         });
@@ -239,10 +229,7 @@ export class VolumeBackupController extends Controller {
       const readiness = repositoryReadiness(worldOf(state), backupRecordOf(state, volume.id), nodeId, "write");
       if (readiness.kind !== "proceed" || outdatedNodeOf(state, readiness) !== undefined) continue;
       const slots = slotsOfBackup(state, readiness);
-      if (this.#input.slots.findFull(slots) === undefined)
-        this.jobs.run(`${volume.id} check`, () =>
-          this.#input.slots.during(slots, () => this.#checkRepository(readiness)),
-        );
+      this.jobs.run(`${volume.id} check`, () => this.#checkRepository(readiness), { slots });
     }
   }
 
@@ -297,16 +284,14 @@ export class VolumeBackupController extends Controller {
       // A user who has ended the backups may have withdrawn the login to their server.
       if (repositoryOf(volume, record) === undefined && ["s3", "sftp"].includes(location.repository.kind)) continue;
       const readiness = { ...location, volume: { ...volume, backup: usedSettings } };
-      const slots = slotsOfBackup(state, readiness);
-      if (this.#input.slots.findFull(slots) !== undefined) continue;
       const list = async (): Promise<undefined> => {
         this.#listings.set(id, { atMs: nowMs, repositoryNodeId: location.repositoryNode?.id });
         await this.#listAndRecord(id, this.#targetOf(readiness), { withSizes: false });
       };
       // A failed listing is a result like any other, and `isListingDue` decides when it is repeated.
-      this.jobs.run(`${volume.stack ?? ""} listing`, () =>
-        this.#input.slots.during(slots, list).catch(() => undefined),
-      );
+      this.jobs.run(`${volume.stack ?? ""} listing`, () => list().catch(() => undefined), {
+        slots: slotsOfBackup(state, readiness),
+      });
     }
   }
 
@@ -333,40 +318,31 @@ export class VolumeBackupController extends Controller {
     return await listing;
   }
 
-  async #attemptRun(id: VolumeId, run: BackupRun, readiness: BackupReadiness): Promise<Retry | undefined> {
+  async #recordFailure(id: VolumeId, run: BackupRun, { error, reason, isPermanent }: FailedAttempt): Promise<void> {
     const { queue, log, clock } = this.context;
-    const abort = new AbortController();
-    if (run.kind === "restore") this.#restores.set(id, { runId: run.id, abort });
-    if (run.kind === "verify") this.#trials.set(id, abort);
-    try {
-      if (readiness.kind !== "proceed") throw new DavitError("conflict", readiness.reason);
-      // The wait is over. The error of a failed attempt stays until the next result.
-      if (run.message !== undefined && run.failures === undefined)
-        await queue.commit(recordWaitReason(id, run.id, undefined));
-      await this.#execute(run, readiness, abort.signal);
-      return undefined;
-    } catch (error) {
-      if (this.isStopped || abort.signal.aborted) return undefined;
-      const reason = reasonOf(error);
-      log.warn("a backup of a volume failed", { volume: id, work: run.kind, reason });
-      const isPermanent = error instanceof DavitError && PERMANENT_ERRORS.has(error.code);
-      const kind = error instanceof DavitError ? error.kind : undefined;
-      await queue.commit(recordRunFailure({ id, runId: run.id, nowMs: clock.nowMs() }, reason, isPermanent, kind));
-      return queue.state.volumeBackup.get(id)?.run?.id === run.id ? { reason } : undefined;
-    } finally {
-      this.#restores.delete(id);
-      this.#trials.delete(id);
-      this.#progress.delete(id);
-    }
+    log.warn("a backup of a volume failed", { volume: id, work: run.kind, reason });
+    const finished = { id, runId: run.id, nowMs: clock.nowMs() };
+    await queue.commit(recordRunFailure(finished, reason, isPermanent, kindOf(error)));
   }
 
-  async #execute(run: BackupRun, readiness: ReadyBackup, signal: AbortSignal): Promise<void> {
+  /** A backup is not interrupted when its run is cancelled. A restore is, and so is a trial, which may take minutes. */
+  async #execute(
+    id: VolumeId,
+    run: BackupRun,
+    readiness: BackupReadiness,
+    { signal, onProgress }: JobControl,
+  ): Promise<undefined> {
     const { queue, clock, worldOf } = this.context;
     const { restic, commandContext } = this.#input;
-    const { id, name } = readiness.volume;
+    if (readiness.kind !== "proceed") throw new DavitError("conflict", readiness.reason);
+    // The wait is over. The error of a failed attempt stays until the next result.
+    if (run.message !== undefined && run.failures === undefined)
+      await queue.commit(recordWaitReason(id, run.id, undefined));
+    const { name } = readiness.volume;
     if (run.kind === "backup") {
       const moment = planMoment(queue.state, readiness.volume, readiness.node, run);
-      const backUp = (read?: ReadAtOneMoment): Promise<void> => this.#backUp(run, readiness, moment, read);
+      const backUp = (read?: ReadAtOneMoment): Promise<undefined> =>
+        this.#backUp(run, readiness, moment, { readAtOneMoment: read, onProgress });
       return await (moment.kind === "moment" ? this.#moments.during(moment.group, backUp) : backUp());
     }
     const target = await this.#findTargetToRead(readiness, run.source);
@@ -389,8 +365,11 @@ export class VolumeBackupController extends Controller {
     run: BackupRun,
     readiness: ReadyBackup,
     momentPlan: MomentPlan,
-    readAtOneMoment: ReadAtOneMoment | undefined,
-  ): Promise<void> {
+    {
+      readAtOneMoment,
+      onProgress,
+    }: Pick<JobControl, "onProgress"> & { readonly readAtOneMoment: ReadAtOneMoment | undefined },
+  ): Promise<undefined> {
     const { queue, clock } = this.context;
     const { restic } = this.#input;
     const { volume, node } = readiness;
@@ -401,7 +380,6 @@ export class VolumeBackupController extends Controller {
     const snapshots = inherited ?? (start.isSameData ? undefined : await restic.listSnapshots(target));
     const plan = planBackup(start, inherited, snapshots);
     const hasRecoveryPassword = inherited === undefined && record.lastBackup?.hasRecoveryPassword === true;
-    const onProgress = (progress: BackupProgress): void => void this.#progress.set(volume.id, progress);
     const claimed = { ...this.#targetOf(readiness), isNew: target.isNew, onProgress };
     const outcome = await restic.backUp(claimed, {
       hooks: backupHooksOf(queue.state, volume),

@@ -44,7 +44,7 @@ export class VolumeDeletionController extends Controller {
   readonly #input: VolumeDeletionControllerInput;
 
   constructor(context: ControllerContext, input: VolumeDeletionControllerInput) {
-    super(context, { name: "volume-deletions", wakeOn: "any change" });
+    super(context, { name: "volume-deletions", wakeOn: "any change", slots: input.slots });
     this.#input = input;
   }
 
@@ -56,8 +56,7 @@ export class VolumeDeletionController extends Controller {
         const blocker = deletionBlocker(world, volume, target);
         const key = `${target.nodeId}/${volume}`;
         const slots = slotsFor(queue.state, "deletions", stack, [queue.state.node.get(target.nodeId)]);
-        if (blocker === undefined && this.#input.slots.findFull(slots) === undefined)
-          this.jobs.run(key, () => this.#input.slots.during(slots, () => this.#delete(volume, target)));
+        if (blocker === undefined) this.jobs.run(key, () => this.#delete(volume, target), { slots });
         else if (blocker === "last copy" && cancelDeletionOfLastCopy(world, volume, target.nodeId).changes.length > 0)
           this.jobs.run(key, () => this.#keepLastCopy(volume, target.nodeId));
       }

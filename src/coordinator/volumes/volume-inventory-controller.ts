@@ -80,7 +80,7 @@ export class VolumeInventoryController extends Controller {
         cached.cacheKey !== keys.get(node.id) ||
         clock.bootMs() - cached.requestedAtBootMs >= pollIntervalMsOf(node, REFRESH_INTERVAL_MS);
       if (isDue && presence.get(node.id) === "ready")
-        this.jobs.run(node.id, () => this.#read(node, keys.get(node.id)), "read");
+        this.jobs.run(node.id, () => this.#read(node, keys.get(node.id)), { step: "read" });
     }
     if (this.#syncedRevision !== queue.revision) await this.#syncWithInventories();
     return CHECK_INTERVAL_MS;
@@ -101,7 +101,7 @@ export class VolumeInventoryController extends Controller {
     const inventories = this.#validInventories(queue.state);
     for (const node of queue.state.node.values()) {
       const requests = pendingRoleAssignments(queue.state, inventories, node.id);
-      if (requests.length > 0) this.jobs.run(node.id, () => this.#assignRoles(node, requests), "assign");
+      if (requests.length > 0) this.jobs.run(node.id, () => this.#assignRoles(node, requests), { step: "assign" });
     }
   }
 

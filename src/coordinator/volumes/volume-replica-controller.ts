@@ -71,11 +71,11 @@ export class VolumeReplicaController extends Controller {
     const { queue, clock } = this.context;
     // This job has the same job key as the replica's sync, so it runs only after all writes to the staging volumes.
     if (isAbandonedFirstCopy(replica))
-      return this.jobs.run(replica.id, async () => {
+      return void this.jobs.run(replica.id, async () => {
         await queue.commit(endFirstCopyAndKeepData(replica.id, clock.nowMs()));
       });
     if (shouldAutoPromote(world, replica, clock.nowMs()))
-      return this.jobs.run(`promote ${replica.id}`, () => this.#autoPromote(replica));
+      return void this.jobs.run(`promote ${replica.id}`, () => this.#autoPromote(replica));
     const action = nextReplicaAction(world, replica, clock.nowMs());
     const sourceNodeId = action.kind === "copy" ? action.from : undefined;
     if (action.kind === "wait" || (sourceNodeId !== undefined && this.#busySourceNodes.has(sourceNodeId))) return;

@@ -6,7 +6,7 @@
 // is a transfer without a source node (`from`).
 
 import { imagesForMove } from "#core/assignments/move-images.ts";
-import { DavitError, isNoSpaceError, kindOf, reasonOf } from "#core/base/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { VolumeId } from "#core/base/ids.ts";
 import {
   cancelTransfer,
@@ -28,11 +28,11 @@ import type { UnfinishedMove, VolumeTransfer } from "#core/model/volumes/volume-
 import type { State } from "#core/model/world.ts";
 import { dataLeftBy, leftDataError } from "#core/volumes/left-data.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
-import type { Retry } from "../controllers/work-queue.ts";
+import type { FailedAttempt, Retry, RetryPolicy, Slot } from "../controllers/work-queue.ts";
 import { activateTransfer, type ActivationClient, keepUnfinishedMove } from "./activation.ts";
 import type { VolumeClient } from "./clients/volume-client.ts";
 import { findMissingVolumes, type VolumeStoreClient } from "./clients/volume-store-client.ts";
-import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
+import { type NodeSlots, slotsFor } from "./node-slots.ts";
 
 /**
  * Maximum number of copy passes while the services run. Each pass copies the changes made during the previous pass.
@@ -40,6 +40,13 @@ import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
  */
 const MAX_PASSES = 4;
 const SHORT_PASS_MS = 5_000;
+/** The transfer's record counts the attempts. Only a recorded failure unlocks the volumes, so a cancellation is one. */
+const MOVE_POLICY = { permanentErrors: ["no_space", "no_space_for_both"], failsIfCancelled: true } as const;
+/** A move can copy its data again, but an import cannot. */
+const IMPORT_POLICY: RetryPolicy = {
+  ...MOVE_POLICY,
+  permanentErrors: [...MOVE_POLICY.permanentErrors, "staged_data_missing"],
+};
 
 export type VolumeTransferControllerInput = {
   readonly slots: NodeSlots;
@@ -58,23 +65,14 @@ export class VolumeTransferController extends Controller {
     { readonly transfer: VolumeTransfer; readonly volumes: readonly Volume[] }
   >();
 
-  /** The abort controller of each running copy, keyed by transfer ID. */
-  readonly #copyAborts = new Map<string, AbortController>();
-
   constructor(context: ControllerContext, input: VolumeTransferControllerInput) {
-    super(context, { name: "volume-transfers", wakeOn: "any change" });
+    super(context, { name: "volume-transfers", wakeOn: "any change", slots: input.slots });
     this.#input = input;
   }
 
   protected override reconcile(): NextRunMs {
     const { queue, worldOf } = this.context;
     const { state } = queue;
-    for (const [id, abort] of this.#copyAborts) {
-      const transfer = state.volumeTransfer.get(id);
-      const stage = transfer && nextTransferAction(worldOf(state), transfer);
-      // Only the stages `cancel` and `unlock` have a reason.
-      if (stage === undefined || "reason" in stage) abort.abort(new Error(stage?.reason ?? "the transfer has ended"));
-    }
     for (const [id, { transfer, volumes }] of this.#transfersToCleanUp) {
       if (state.volumeTransfer.has(id) || this.jobs.isRunning(id)) continue;
       if (!state.node.has(transfer.to) || worldOf(state).presence.get(transfer.to) === "ready")
@@ -88,6 +86,8 @@ export class VolumeTransferController extends Controller {
       if (!this.#transfersToCleanUp.has(id))
         this.#transfersToCleanUp.set(id, { transfer, volumes: volumesOf(state, transfer) });
       const stage = nextTransferAction(worldOf(state), transfer);
+      // Only the stages `cancel` and `unlock` have a reason.
+      if ("reason" in stage) this.jobs.cancel(id, stage.reason);
       if (stage.kind !== "wait" && !this.#overlapsEndedTransfer(transfer)) this.#startStage(transfer, stage);
     }
     return undefined;
@@ -95,13 +95,15 @@ export class VolumeTransferController extends Controller {
 
   /** Only the first stage waits for a slot, because the services are stopped during the later ones. */
   #startStage(transfer: VolumeTransfer, stage: TransferAction): void {
-    const slots = slotsOfMove(this.context.queue.state, transfer);
-    if (stage.kind === "copy" && this.#input.slots.findFull(slots) !== undefined) return;
-    this.jobs.run(
-      transfer.id,
-      () => this.#input.slots.during(slots, () => this.#runStage(transfer, stage)),
-      stage.kind,
-    );
+    const { queue } = this.context;
+    this.jobs.run(transfer.id, ({ signal }) => this.#execute(transfer, stage, signal), {
+      step: stage.kind,
+      slots: slotsOfMove(queue.state, transfer),
+      isUrgent: stage.kind !== "copy",
+      isWanted: () => queue.state.volumeTransfer.has(transfer.id),
+      policy: transfer.from === undefined ? IMPORT_POLICY : MOVE_POLICY,
+      onFailure: (attempt) => this.#recordFailure(transfer, attempt),
+    });
   }
 
   /** Rejects with `conflict` if something on the nodes would make the last step of this move fail. */
@@ -134,28 +136,15 @@ export class VolumeTransferController extends Controller {
     );
   }
 
-  async #runStage(transfer: VolumeTransfer, stage: TransferAction): Promise<Retry | undefined> {
+  async #recordFailure(transfer: VolumeTransfer, { reason, isPermanent }: FailedAttempt): Promise<void> {
     const { queue, log } = this.context;
-    const { id } = transfer;
-    const abort = new AbortController();
-    this.#copyAborts.set(id, abort);
-    try {
-      await this.#execute(transfer, stage, abort.signal);
-      return undefined;
-    } catch (error) {
-      const reason = reasonOf(abort.signal.reason ?? error);
-      log.warn("a volume transfer failed", { transfer: id, reason });
-      const isDataLost = transfer.from === undefined && kindOf(abort.signal.reason ?? error) === "staged_data_missing";
-      const endReason = isDataLost || isNoSpaceError(error) ? reason : giveUpReason(transfer, reason);
-      if (endReason === undefined) await queue.commit(recordTransferFailure(id, reason));
-      else await this.#end(transfer, endReason);
-      return queue.state.volumeTransfer.has(id) ? { reason } : undefined;
-    } finally {
-      this.#copyAborts.delete(id);
-    }
+    log.warn("a volume transfer failed", { transfer: transfer.id, reason });
+    const endReason = isPermanent ? reason : giveUpReason(transfer, reason);
+    if (endReason === undefined) await queue.commit(recordTransferFailure(transfer.id, reason));
+    else await this.#end(transfer, endReason);
   }
 
-  async #execute(transfer: VolumeTransfer, stage: TransferAction, signal: AbortSignal): Promise<void> {
+  async #execute(transfer: VolumeTransfer, stage: TransferAction, signal: AbortSignal): Promise<undefined> {
     const { queue, clock, worldOf } = this.context;
     const { client } = this.#input;
     const { state } = queue;
@@ -165,7 +154,7 @@ export class VolumeTransferController extends Controller {
     if (stage.kind === "cancel" || to === undefined) {
       await this.#end(transfer, stage.kind === "cancel" ? stage.reason : "ended");
     } else if (stage.kind === "unlock") {
-      // `#runStage` records this error as a failed attempt. That unlocks the volumes, so the services restart.
+      // This error is recorded as a failed attempt. That unlocks the volumes, so the services restart.
       throw new Error(stage.reason);
     } else if (stage.kind === "copy") {
       await this.#prepareImages(transfer, to, signal);
@@ -214,7 +203,7 @@ export class VolumeTransferController extends Controller {
   }
 
   /** Ends a transfer. If the source's data is unavailable, keeps the copied data, which may be the newest left. */
-  async #end({ id, volumeIds, from, to }: VolumeTransfer, reason: string): Promise<void> {
+  async #end({ id, volumeIds, from, to }: VolumeTransfer, reason: string): Promise<undefined> {
     const { queue, worldOf } = this.context;
     const { state, presence } = worldOf(queue.state);
     const [move, node] = [{ id, volumeIds, to }, state.node.get(to)];

@@ -101,7 +101,7 @@ test("when a later step of a controller's job keeps failing, the success of an e
       failures += 1;
       return { reason: "the name is taken" };
     };
-    jobs.run("move", job, step);
+    jobs.run("move", job, { step });
     return undefined;
   });
   controller.start();

@@ -22,7 +22,8 @@ function setUp() {
     for (; nodeSlots.findFull(slots) === undefined; count++) void nodeSlots.during(slots, () => promise);
     return count;
   };
-  return { fill, endAll, onFree };
+  const restoreSlots = slotsFor(state, "restores", "shop", [state.node.get(shop.dataNode)]);
+  return { fill, endAll, onFree, nodeSlots, restoreSlots };
 }
 
 test("all confined tokens together leave room on a node for other stacks, and all work leaves room for restores", () => {
@@ -46,4 +47,19 @@ test("work that waits for a node is woken when other work ends", async () => {
   await settle();
   expect(onFree).toHaveBeenCalledOnce();
   expect(fill("backups", "shop")).toBe(16);
+});
+
+test("operations that wait for a slot start when one is free, and a cancelled one never starts", async () => {
+  const { fill, endAll, nodeSlots, restoreSlots } = setUp();
+  fill("restores", "shop");
+  const [cancelled, wanted] = [new AbortController(), new AbortController()];
+  const operation = vi.fn<() => Promise<void>>(() => new Promise(() => {}));
+  const waiting = nodeSlots.whenFree(restoreSlots, cancelled.signal, operation);
+  for (let count = 0; count < 20; count++) void nodeSlots.whenFree(restoreSlots, wanted.signal, operation);
+  cancelled.abort(new Error("cancelled"));
+  await expect(waiting).rejects.toThrow("cancelled");
+  expect(operation).not.toHaveBeenCalled();
+  endAll();
+  await settle();
+  expect(operation).toHaveBeenCalledTimes(16);
 });
