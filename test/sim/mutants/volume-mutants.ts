@@ -168,8 +168,8 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "a move to a full disk is tried again",
     invariant: "D5",
-    in: "VolumeTransferController.#runStage",
-    find: "|| isNoSpaceError(error)",
+    in: "MOVE_POLICY",
+    find: '"no_space", "no_space_for_both"',
     replace: "",
     actions: ["move", "fill disk"],
   },
@@ -200,7 +200,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "work on a volume never continues after the coordinator's disk was full",
     invariant: "D4",
-    in: "attempt",
+    in: "failureOf",
     find: "return { reason: reasonOf(error), hasRequestedRetry: false };",
     replace: "return new Promise(() => undefined);",
     actions: ["move", "fill coordinator's disk"],
