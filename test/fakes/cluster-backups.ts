@@ -50,7 +50,7 @@ export class FakeClusterBackups implements ClusterBackupBackend {
   }
 
   readonly activity: ClusterBackupBackend["activity"] = () =>
-    clusterBackupOf(this.#model.state)?.run && { step: "the repository" };
+    clusterBackupOf(this.#model.state)?.run && { stepKind: "repository", step: "the repository" };
 
   readonly arrivedBytes = (): number => 0;
 

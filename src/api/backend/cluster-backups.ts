@@ -1,5 +1,6 @@
 // Defines what the API needs for the backups of the whole cluster, besides the state.
 
+import type { ClusterBackupView } from "#contract/cluster/backups.ts";
 import type { NewCode } from "#core/commands/backups/new-code.ts";
 import type { BackupAttempt } from "#core/commands/backups/update-backups.ts";
 import type { DataFacts, RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
@@ -17,9 +18,14 @@ export type UpdateBackupBackend = {
   readonly endUpdateBackup: (stack: string) => void;
 };
 
+/** `step` is the name of a stack, or says in words which other part of the run it is. */
+export type RunStep = Required<Pick<NonNullable<ClusterBackupView["run"]>, "step" | "stepKind">>;
+/** What a run is doing, and why it waits or tries again. */
+export type RunActivity = RunStep & Partial<BackupProgress> & { readonly message?: string };
+
 export type ClusterBackupBackend = UpdateBackupBackend & {
   /** Returns what the active run is doing. */
-  readonly activity: () => (Partial<BackupProgress> & { readonly step: string; readonly message?: string }) | undefined;
+  readonly activity: () => RunActivity | undefined;
   /** Returns how much has arrived of the items that a rebuild is restoring just now. */
   readonly arrivedBytes: () => number;
   readonly inspect: (node: Node, source: string, signal?: AbortSignal) => Promise<DataFacts>;

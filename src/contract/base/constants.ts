@@ -101,6 +101,8 @@ export type ErrorKind =
   | "backup_refused"
   /** Like `backup_refused`, where the backups are those of an earlier volume with the same name. */
   | "earlier_backups"
+  /** restic cannot even write its lock, so the repository's disk is probably full. */
+  | "repository_takes_no_writes"
   /** `--delete-previous` has deleted nothing, because the data has been used or changed since the command. */
   | "data_changed"
   /** An import has failed after `--delete-previous` has deleted the data. */

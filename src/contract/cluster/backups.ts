@@ -31,6 +31,7 @@ const clusterBackupSchema = z
         since: timestamp,
         /** A stack, or another part of the run. */
         step: optional(text),
+        stepKind: optional(z.enum(["repository", "stack", "index", "image", "settings", "removal"])),
         /** Why the step waits, or is tried again. */
         message: optional(text),
         doneBytes: optional(integer),

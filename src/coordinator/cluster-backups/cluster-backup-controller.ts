@@ -1,10 +1,11 @@
 // Runs the backups of the whole cluster. A run is stored with the stacks that it has finished, so it continues after a
 // restart. One step runs at a time: a stack, the index, or the monthly reading of all stored data.
 
+import type { RunActivity, RunStep } from "#api/backend/cluster-backups.ts";
 import type { ClusterData } from "#core/backups/cluster/data.ts";
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
 import { hasOtherWriter, INDEX_LABEL } from "#core/backups/cluster/repository.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { DavitError, type ErrorKind, kindOf, reasonOf } from "#core/base/errors.ts";
 import {
   chooseIndexNode,
   dataByStack,
@@ -22,15 +23,13 @@ import {
   type RunRef,
   startDueRun,
 } from "#core/commands/backups/cluster-run-results.ts";
-import type { CommandContext, Update } from "#core/commands/base/command.ts";
+import type { CommandContext } from "#core/commands/base/command.ts";
 import { isRehearsal } from "#core/facts/cluster/rebuild.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { ClusterBackup, ClusterBackupRun, ListedSnapshot } from "#core/model/cluster/cluster-backup.ts";
 import type { Node } from "#core/model/records.ts";
-import type { BackupProgress } from "#core/model/volumes/volume-backup.ts";
-import { takesNoWrites } from "#core/protocol/restic-output.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
-import type { FailedAttempt, JobControl, RetryPolicy, Slot } from "../controllers/work-queue.ts";
+import type { FailedAttempt, Job, JobControl, RetryPolicy, Slot } from "../controllers/work-queue.ts";
 import { type ClusterKeys, clusterTargetOf } from "../volumes/backup-targets.ts";
 import type { BackupTarget } from "../volumes/clients/repository-client.ts";
 import { type NodeSlots, readerSlotOf } from "../volumes/node-slots.ts";
@@ -50,17 +49,11 @@ export type ClusterBackupInput = ClusterKeys &
     readonly commandContext: () => CommandContext;
   };
 
-/** What a run is doing, and why it waits or tries again. */
-export type RunActivity = Partial<BackupProgress> & { readonly step: string; readonly message?: string };
-
 /** What the controller knows of the active run. */
 type ActiveRun = RunRef & { readonly waitingSinceMs: Map<string, number>; isOpen?: true; activity?: RunActivity };
 
-type Step = {
-  readonly name: string;
-  /** Returns the update that gives the step up. */
-  readonly fail: (reason: string) => Update;
-};
+const OPENING: RunStep = { stepKind: "repository", step: "the repository" };
+const INDEX: RunStep = { stepKind: "index", step: "the index" };
 
 export class ClusterBackupController extends Controller {
   readonly #input: ClusterBackupInput;
@@ -104,27 +97,19 @@ export class ClusterBackupController extends Controller {
 
   /** A stack that waits lets the others go first. */
   #startNextStep(backup: ClusterBackup, { id, finishedStacks }: ClusterBackupRun): void {
-    const { queue, clock, worldOf } = this.context;
+    const { queue, worldOf } = this.context;
     const { repository } = backup;
     const active: ActiveRun = (this.#active ??= { id, repository, waitingSinceMs: new Map() });
-    const endRun = (failure: string): Update => finishRun(active, { failure }, clock.nowMs());
-    const opening: Step = { name: "the repository", fail: endRun };
     const index = chooseIndexNode(worldOf(queue.state), repository);
-    if (index.kind !== "proceed") return void this.#waitOrFail(active, opening, index);
+    if (index.kind !== "proceed") return void this.#waitOrFail(active, OPENING, index);
     if (active.isOpen !== true)
-      return this.#start(active, opening, ({ signal }) => this.#open(active, backup, index.node, signal));
+      return this.#start(active, OPENING, ({ signal }) => this.#open(active, backup, index.node, signal));
     const stacks = [...dataByStack(queue.state, backup)].filter(([stack]) => !finishedStacks.includes(stack));
     if (stacks.length === 0)
-      return this.#start(active, { name: "the index", fail: endRun }, ({ signal }) =>
-        this.#finish(active, backup, index.node, signal),
-      );
+      return this.#start(active, INDEX, ({ signal }) => this.#finish(active, backup, index.node, signal));
     for (const [stack, data] of stacks) {
-      // The other stacks would need minutes to fail in the same way.
-      const step: Step = {
-        name: stack,
-        fail: (failure) => (takesNoWrites(failure) ? endRun(failure) : recordStack(active, stack, { failure })),
-      };
-      if (this.#waitsForOwnBackup(active, stack, data)) continue;
+      const step: RunStep = { stepKind: "stack", step: stack };
+      if (this.#waitsForOwnBackup(active, step, data)) continue;
       const plan = planStack(worldOf(queue.state), stack, data, this.#mayWait(active, stack));
       if (plan.kind === "proceed")
         return this.#start(active, step, (control) => this.#backUp(active, backup, plan, control), readerSlotsOf(plan));
@@ -133,9 +118,10 @@ export class ClusterBackupController extends Controller {
   }
 
   /** This wait has no limit, because both backups may be due at the same time every night. */
-  #waitsForOwnBackup(active: ActiveRun, step: string, data: readonly ClusterData[]): boolean {
+  #waitsForOwnBackup(active: ActiveRun, step: RunStep, data: readonly ClusterData[]): boolean {
     const busy = data.find(({ volume, node }) => volume && this.#input.slots.findFull([readerSlotOf(volume, node)]));
-    if (busy !== undefined) active.activity = { step, message: `waiting: ${busy.name} is making a backup of its own` };
+    if (busy !== undefined)
+      active.activity = { ...step, message: `waiting: ${busy.name} is making a backup of its own` };
     return busy !== undefined;
   }
 
@@ -143,42 +129,38 @@ export class ClusterBackupController extends Controller {
     return this.context.clock.bootMs() - (waitingSinceMs.get(step) ?? Infinity) < MAX_WAIT_MS;
   }
 
-  #waitOrFail(active: ActiveRun, { name, fail }: Step, { kind, reason }: Obstacle): Obstacle["kind"] {
-    const { queue, clock } = this.context;
-    if (kind === "fail" || !this.#mayWait(active, name)) {
-      this.jobs.run(active.id, async () => void (await queue.commit(fail(reason))), { step: name });
+  #waitOrFail(active: ActiveRun, current: RunStep, { kind, reason }: Obstacle): Obstacle["kind"] {
+    const { step } = current;
+    if (kind === "fail" || !this.#mayWait(active, step)) {
+      this.jobs.run(active.id, () => this.#giveUp(active, current, reason), { step });
       return "fail";
     }
-    active.waitingSinceMs.getOrInsert(name, clock.bootMs());
-    active.activity = { step: name, message: `waiting: ${reason}` };
+    active.waitingSinceMs.getOrInsert(step, this.context.clock.bootMs());
+    active.activity = { ...current, message: `waiting: ${reason}` };
     return "wait";
   }
 
-  #start(
-    active: ActiveRun,
-    { name, fail }: Step,
-    work: (control: JobControl) => Promise<undefined>,
-    slots: readonly Slot[] = [],
-  ): void {
-    const { queue, log } = this.context;
+  #start(active: ActiveRun, current: RunStep, work: Job, slots: readonly Slot[] = []): void {
+    const { step } = current;
     const onFailure = async ({ error, isPermanent, isLast }: FailedAttempt): Promise<void> => {
       const hint = isPermanent && error instanceof DavitError ? error.hint : undefined;
       const reason = hint === undefined ? reasonOf(error) : `${reasonOf(error)}: ${hint}`;
-      active.activity = { step: name, message: `trying again: ${reason}` };
-      log.warn("a step of the cluster's backup failed", { step: name, reason });
-      if (isLast) await queue.commit(fail(reason));
+      active.activity = { ...current, message: `trying again: ${reason}` };
+      this.context.log.warn("a step of the cluster's backup failed", { step, reason });
+      if (isLast) await this.#giveUp(active, current, reason, kindOf(error));
     };
-    const job = (control: JobControl): Promise<undefined> => {
-      active.activity = { step: name };
+    const job: Job = (control) => {
+      active.activity = current;
       return work(control);
     };
-    this.jobs.run(active.id, job, {
-      step: name,
-      slots,
-      isWanted: () => this.#isCurrent(active),
-      policy: POLICY,
-      onFailure,
-    });
+    this.jobs.run(active.id, job, { step, slots, isWanted: () => this.#isCurrent(active), policy: POLICY, onFailure });
+  }
+
+  /** After a stack has failed, the run goes on, unless the others would need minutes to fail in the same way. */
+  async #giveUp(run: RunRef, { stepKind, step }: RunStep, failure: string, cause?: ErrorKind): Promise<undefined> {
+    const { queue, clock } = this.context;
+    const goesOn = stepKind === "stack" && cause !== "repository_takes_no_writes";
+    await queue.commit(goesOn ? recordStack(run, step, { failure }) : finishRun(run, { failure }, clock.nowMs()));
   }
 
   #targetOf(backup: ClusterBackup, node: Node, label: string, signal: AbortSignal): BackupTarget {
@@ -241,7 +223,7 @@ export class ClusterBackupController extends Controller {
       nowMs: () => clock.nowMs(),
       targetOf: (label) => this.#targetOf(backup, node, label, signal),
       list: () => this.#list(backup, node, signal),
-      onStep: (step) => void (active.activity = { step }),
+      onStep: (step) => void (active.activity = step),
     });
     await queue.commit(finishRun(active, { warnings }, clock.nowMs()));
   }

@@ -17,7 +17,6 @@ import { ClusterBackupController, type ClusterBackupInput } from "./cluster-back
 import { DataRollbackController, type DataRollbackInput } from "./data-rollback-controller.ts";
 import { RebuildController, type RebuildInput } from "./rebuild-controller.ts";
 import { UpdateBackupController } from "./update-backup-controller.ts";
-import { REMOVAL_STEP } from "./write-index.ts";
 
 type Input = Omit<ClusterBackupInput, "unrecordedSnapshots"> & RebuildInput & DataRollbackInput;
 
@@ -85,7 +84,7 @@ function createWriters(
   context: ControllerContext,
   input: Input,
 ): { readonly backups: ClusterBackupController; readonly updates: UpdateBackupController } {
-  const isRemovingBackups = (): boolean => backups.activity?.step === REMOVAL_STEP;
+  const isRemovingBackups = (): boolean => backups.activity?.stepKind === "removal";
   const updates = new UpdateBackupController(context, { ...input, isRemovingBackups });
   const unrecordedSnapshots = (): readonly string[] | undefined => updates.unrecordedSnapshots;
   const backups = new ClusterBackupController(context, { ...input, unrecordedSnapshots });

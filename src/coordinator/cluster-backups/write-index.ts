@@ -1,6 +1,7 @@
 // Ends a run of the cluster's backup: saves the stored images that the repository lacks, writes the index, and only then
 // removes what no remaining index needs.
 
+import type { RunStep } from "#api/backend/cluster-backups.ts";
 import { clusterBackupOf, entriesOf, snapshotsOf } from "#core/backups/cluster/entries.ts";
 import {
   expiredSnapshots,
@@ -33,13 +34,11 @@ export type IndexInput = {
   readonly targetOf: (label: string) => BackupTarget;
   /** Lists the repository. Rejects if this cluster must not write there. */
   readonly list: () => Promise<readonly ListedSnapshot[]>;
-  readonly onStep: (step: string) => void;
+  readonly onStep: (step: RunStep) => void;
   /** Returns the snapshots of updates that no record names yet, or undefined while some are being written. */
   readonly unrecordedSnapshots: () => readonly string[] | undefined;
   readonly nowMs: () => number;
 };
-
-export const REMOVAL_STEP = "the removal of old backups";
 
 /** Returns the warnings. */
 export async function writeIndex(input: IndexInput): Promise<readonly string[]> {
@@ -47,7 +46,7 @@ export async function writeIndex(input: IndexInput): Promise<readonly string[]> 
   const listing = await list();
   const existing = new Set(listing.map(({ id }) => id));
   const { images, warnings } = await saveImages(input, existing);
-  onStep("settings and secrets");
+  onStep({ stepKind: "settings", step: "settings and secrets" });
   await queue.commit(prepareIndex(run, images, existing));
   const state = await input.encryptedState();
   const backup = backupOfRun(input);
@@ -63,7 +62,7 @@ export async function writeIndex(input: IndexInput): Promise<readonly string[]> 
   const expired =
     unrecorded === undefined ? [] : expiredSnapshots(after, [...unrecorded, ...updateSnapshotsOf(queue.state)]);
   if (expired.length === 0) return warnings;
-  onStep(REMOVAL_STEP);
+  onStep({ stepKind: "removal", step: "the removal of old backups" });
   try {
     await (await client.open(targetOf(INDEX_LABEL))).run("removeSnapshots", { snapshots: expired });
     return warnings;
@@ -94,7 +93,7 @@ async function saveImages(
     const saved = backup.images.find((one) => one.reference === reference && existing.has(one.snapshot));
     if (saved !== undefined) images.push(saved);
     else if (blobs.hasLayersOf(image)) {
-      onStep(`the image ${shortReference(reference)}`);
+      onStep({ stepKind: "image", step: `the image ${shortReference(reference)}` });
       images.push({ reference, snapshot: await client.store(targetOf(IMAGE_LABEL), [], blobStreamOf(blobs, image)) });
     } else
       warnings.push(

@@ -83,7 +83,7 @@ function scanAllNodes(context: SchedulingContext): Placement {
   }
   const placed = bestNode === undefined ? undefined : allocationOn(bestNode, context);
   if (placed !== undefined) return { placed };
-  const reason = unavailableVolumeReason(world, cluster, request) ?? summariseFailures(failures, fixedNode?.name);
+  const reason = unavailableVolumeReason(world, cluster, request) ?? summariseFailures(failures, fixedNode);
   return lockOf(world, request) === undefined ? { reason } : { reason, waitsFor: "transfer" };
 }
 
@@ -195,11 +195,12 @@ function fixedNodeOrReason({ world, cluster, request }: SchedulingContext): Fixe
   if (task.nodeId === undefined) return undefined;
   return {
     usages: usagesOf(task.nodeId),
-    name: `${nameOf(task.nodeId)}, where ${colocatedService}.${request.slot} is,`,
+    name: nameOf(task.nodeId),
+    remark: `where ${colocatedService}.${request.slot} is`,
   };
 }
 
-type FixedNode = { readonly usages: readonly NodeUsage[]; readonly name: string };
+type FixedNode = { readonly usages: readonly NodeUsage[]; readonly name: string; readonly remark?: string };
 
 export type NodeExplanation = {
   readonly node: Node;
@@ -227,7 +228,7 @@ export function explainPlacement(
   const reasonFor = (usage: NodeUsage): Pick<NodeExplanation, "reason" | "missingLabel"> => {
     if (typeof fixedNode === "string") return { reason: fixedNode };
     if (fixedNode !== undefined && !fixedNode.usages.includes(usage))
-      return { reason: `is not ${fixedNode.name.replace(/,$/, "")}` };
+      return { reason: `is not ${fixedNode.name}${fixedNode.remark === undefined ? "" : `, ${fixedNode.remark}`}` };
     const { singular: reason = "", missingLabel } = filterFailure(context, usage) ?? {};
     return { reason, ...(missingLabel && { missingLabel }) };
   };
@@ -250,9 +251,10 @@ export function explainPlacement(
  * Summarises filter failures, most frequent first: "2 nodes lack label disk=ssd; 1 node is draining". The second
  * argument names the only possible node, if there is one.
  */
-function summariseFailures(failures: readonly FilterFailure[], fixedNodeName: string | undefined): string {
+function summariseFailures(failures: readonly FilterFailure[], fixedNode: FixedNode | undefined): string {
   const [first] = failures;
-  if (fixedNodeName !== undefined) return `${fixedNodeName} ${first?.singular ?? "is gone"}`;
+  if (fixedNode !== undefined)
+    return `${fixedNode.name}${fixedNode.remark === undefined ? "" : `, ${fixedNode.remark},`} ${first?.singular ?? "is gone"}`;
   if (first === undefined) return "there are no nodes; add one with davit node add user@host";
   const counts = new Map<string, { readonly failure: FilterFailure; count: number }>();
   for (const nodeFailure of failures) {

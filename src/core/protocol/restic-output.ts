@@ -122,15 +122,13 @@ export function describeResticFailure(errorOutput: string): string {
   // After damaged data, restic reports further errors for each file that it could not write.
   const damage = lastLines.some(indicatesRepositoryDamage) ? [] : (lines.findLast(indicatesRepositoryDamage) ?? []);
   const advice = lines.some((line) => SFTP_WRITE_FAILURE.test(line)) ? "the repository's disk may be full" : [];
-  const cause = lines.some((line) => line.includes("unable to create lock")) ? NO_WRITES : advice;
+  const cause = takesNoWrites(errorOutput) ? "the repository takes no writes, so its disk may be full" : advice;
   return lockErrorLine ?? [cause, damage, lastLines].flat().join("; ");
 }
 
-/** A lock is a small file, and restic writes it first. */
-const NO_WRITES = "the repository takes no writes, so its disk may be full";
-
-export function takesNoWrites(failure: string): boolean {
-  return failure.includes(NO_WRITES);
+/** A lock is a small file, and restic writes it first. restic begins with the same words if another lock is in the way. */
+export function takesNoWrites(errorOutput: string): boolean {
+  return errorOutput.includes("unable to create lock") && !errorOutput.includes("already locked");
 }
 
 /** Version 3 of SFTP has no code for a full disk, so OpenSSH reports a general failure. */

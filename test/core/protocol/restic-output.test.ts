@@ -56,8 +56,9 @@ test("a line of progress that is cut anywhere gives no figures", () => {
 });
 
 test("a lock that cannot be written points to a full disk, but the lock of another restic does not", () => {
-  const failures = ["", ": repository is already locked by PID 7"].map((end) =>
-    describeResticFailure(`unable to create lock in backend${end}`),
+  const outputs = ["", ": repository is already locked by PID 7"].map(
+    (end) => `unable to create lock in backend${end}`,
   );
-  expect(failures.map(takesNoWrites)).toEqual([true, false]);
+  expect(outputs.map(takesNoWrites)).toEqual([true, false]);
+  expect(outputs.map((output) => describeResticFailure(output).includes("may be full"))).toEqual([true, false]);
 });

@@ -142,13 +142,16 @@ async function runNow(context: CliContext, { to, keyFile, force, json }: Cluster
     );
 }
 
-function describeStep({ step = "the cluster", doneBytes, totalBytes }: NonNullable<ClusterBackupView["run"]>): string {
+function describeStep({
+  step = "the cluster",
+  stepKind,
+  doneBytes,
+  totalBytes,
+}: NonNullable<ClusterBackupView["run"]>): string {
   const amount =
     doneBytes === undefined ? "" : `: ${formatBytes(doneBytes)} of ${formatBytes(totalBytes ?? doneBytes)}`;
-  if (step === "the repository") return "opening the repository …";
-  return step === "the removal of old backups"
-    ? "removing old backups …"
-    : toSingleLine(`backing up ${step}${amount} …`);
+  if (stepKind === "repository") return "opening the repository …";
+  return stepKind === "removal" ? "removing old backups …" : toSingleLine(`backing up ${step}${amount} …`);
 }
 
 /** Throws unless the run has saved every stack. */

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { DavitError } from "#core/base/errors.ts";
 import { SSH_KEY_VARIABLE } from "#core/model/volumes/volume-backup.ts";
 import type { RepositoryAccess } from "#core/protocol/backup-calls.ts";
-import { describeResticFailure, isResticAtLeast } from "#core/protocol/restic-output.ts";
+import { describeResticFailure, isResticAtLeast, takesNoWrites } from "#core/protocol/restic-output.ts";
 import type { BackupOperationDeps, RunOptions, RunResult } from "./backup-host.ts";
 import withPasswordScript from "./with-password.sh" with { type: "text" };
 
@@ -103,7 +103,9 @@ function abortAfterRetries(signal: AbortSignal): Pick<RunOptions, "signal" | "on
 }
 
 export function resticError({ exitCode, stderrTail }: RunResult): DavitError {
-  return new DavitError("unavailable", describeResticFailure(stderrTail) || `restic exited with code ${exitCode}`);
+  return new DavitError("unavailable", describeResticFailure(stderrTail) || `restic exited with code ${exitCode}`, {
+    kind: takesNoWrites(stderrTail) ? "repository_takes_no_writes" : undefined,
+  });
 }
 
 /** Creates a temporary folder for secrets, and deletes such folders of earlier agent processes. */
