@@ -78,14 +78,12 @@ export function addressFilter(state: State, pattern: string): TextFilter {
   return filterOf(addressHider(state, grantsOfPattern(state, pattern)));
 }
 
-/** Adds a note to each text that recommends a command which a confined token cannot run. */
+/** Adds a note that names the command which a confined token cannot run. It may be able to follow other advice. */
 export const withAdminNotes: TextFilter = filterOf((text) => {
   const [command] = ADMIN_COMMAND.exec(text) ?? [];
   if (command === undefined) return text;
-  // The token may be able to follow the other one of two alternatives, and the advice to deploy after a restore.
-  const action = text.includes(", or ") || command.endsWith("--dismiss") ? `use ${command}` : "do this";
   const exception = text.includes("davit secret create") ? ", except with --stack for a secret of its own" : "";
-  return `${text} (ask an admin: a confined token cannot ${action}${exception})`;
+  return `${text} (ask an admin: a confined token cannot use ${command}${exception})`;
 });
 
 function grantsOfPattern(state: State, pattern: string): readonly string[] {
