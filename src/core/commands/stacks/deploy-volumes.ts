@@ -6,7 +6,7 @@ import { formatRoundedDuration } from "../../facts/services/rollouts.ts";
 import { copiesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
 import { expiresWithPreview } from "../../facts/volumes/preview-volumes.ts";
-import { formerServicesOf, mountsVolume } from "../../facts/volumes/volume-users.ts";
+import { formerServicesOf, mountsVolume, servicesMounting } from "../../facts/volumes/volume-users.ts";
 import type { Change, Service, Volume } from "../../model/records.ts";
 import type { VolumeSpec } from "../../model/services/service-spec.ts";
 import { volumeByName } from "../../model/world.ts";
@@ -69,16 +69,7 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
     addStep(deploy, "unchanged", "volume", spec.name, "");
     return;
   }
-  const hasDifferentKind = existing.driver !== next.driver || existing.perReplica !== next.perReplica;
-  if (hasDifferentKind || !deepEqual(existing.driverOpts, next.driverOpts)) {
-    throw new DavitError(
-      "conflict",
-      `cannot deploy ${deploy.stack}: volume ${spec.name} exists, and the driver, options and per_replica of a volume cannot change`,
-      {
-        hint: "give the new volume another name and copy the data. Or first remove the stack with its volumes: davit stack rm --volumes",
-      },
-    );
-  }
+  checkSameKind(deploy, existing, next);
   const edit =
     next.edits !== undefined || existing.folder?.digest === next.folder?.digest
       ? {}
@@ -87,6 +78,28 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   for (const perReplicaVolume of perReplicaVolumesOf(deploy.state, existing))
     deploy.changeSet.replace("volume", perReplicaVolume, withSettings(withOwnerStack(perReplicaVolume, next), next));
   addStepWithEvent(deploy, "update", "volume", existing, describeSettingsChange(existing, next));
+}
+
+/** Docker cannot change a volume. The message has no values, because an option may hold a password. */
+function checkSameKind({ state, stack }: DeployContext, existing: Volume, next: Omit<Volume, "index">): void {
+  const differences = [
+    ...(existing.driver === next.driver ? [] : ["driver"]),
+    ...Object.keys({ ...existing.driverOpts, ...next.driverOpts })
+      .filter((key) => existing.driverOpts[key] !== next.driverOpts[key])
+      .map((key) => `driver_opts.${key}`),
+    ...(existing.perReplica === next.perReplica ? [] : ["per_replica"]),
+  ];
+  if (differences.length === 0) return;
+  const { name } = existing;
+  const services = servicesMounting(state, existing).map((service) => service.name);
+  const removal = services.length === 0 ? "" : `run davit service rm ${services.join(" ")}, then `;
+  throw new DavitError(
+    "conflict",
+    `cannot deploy ${stack}: volume ${name} exists and differs in ${differences.join(", ")}, but the driver, options and per_replica of a volume cannot change`,
+    {
+      hint: `give the new volume another name and copy the data. Or, if the data of ${name} may be deleted, ${removal}run davit volume rm ${name}, and deploy again`,
+    },
+  );
 }
 
 /** A stack without services has no more use for its volume. A folder's volume has no name that a file could mean. */
