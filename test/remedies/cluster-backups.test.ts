@@ -1,6 +1,8 @@
 // Causes the problems of the backups of the whole cluster and of a rebuild, and runs their remedies.
 
 import { expect, test } from "vitest";
+import { DavitError } from "#core/base/errors.ts";
+import { restoreCommand } from "#core/commands/backups/backup-remedies.ts";
 import { isSettledOtherwise, recordItem } from "#core/restore/rebuild/steps.ts";
 import { serve } from "#test/api/serving.ts";
 import { BackedUpCluster, on } from "#test/fakes/backed-up-cluster.ts";
@@ -93,3 +95,31 @@ test("the remedy for a folder that the backup lacks gives up no data that the ba
   model.run(10_000);
   expect([model.nodesOf("films_app"), model.nodesOf("shop_web")]).toEqual([["h1"], []]);
 });
+
+test.each([false, true])(
+  "a removed stack's volume is listed and restored from the cluster's backup (--from: %s)",
+  async (hasFrom) => {
+    const model = shop().backUp();
+    const serving = await serve({ model });
+    serving.backend.snapshotsOf = () => {
+      throw new DavitError("not_found", "the backups need the secret volume_backup_password");
+    };
+    await paste(serving, "davit stack rm shop --volumes --yes --detach");
+    model.state.volumeDeletion.clear();
+    expect(model.state.volume.size).toBe(0);
+    const from = hasFrom ? ` --from ${model.backup.repository}` : "";
+    expect(await paste(serving, `davit volume snapshots shop_db${from}`)).toMatch(/cc000001 .*of the whole cluster/);
+    await expect(paste(serving, `davit volume restore shop_typo --node n2 --yes${from}`)).rejects.toThrow("shop_typo");
+    await paste(serving, `davit volume restore shop_db --node n2 --yes --detach${from}`);
+    const [{ run = expect.fail("no run"), id } = expect.fail("no record")] = model.state.volumeBackup.values();
+    expect(run).toMatchObject({ kind: "restore", snapshot: "cc000001", source: { isOfCluster: true } });
+
+    // If this restore fails, davit status prints this command.
+    model.state.volumeBackup.delete(id);
+    await paste(
+      serving,
+      `${restoreCommand(model.state, { name: "shop_db" }, { ...run, snapshot: "cc000001" })} --yes --detach`,
+    );
+    expect(model.state.volumeBackup.get(id)?.run?.source).toEqual(run.source);
+  },
+);

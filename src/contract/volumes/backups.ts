@@ -150,7 +150,7 @@ const loginFields = {
 
 const backupSourceSchema = z
   .strictObject({
-    repository: optional(shortText.openapi({ description: "default: the volume's repository" })),
+    repository: optional(shortText.openapi({ description: "default: the volume's repository, or else the cluster's" })),
     volume: optional(shortText.openapi({ description: "the volume that was backed up; it need not exist any more" })),
     password: optional(shortText.openapi({ description: "the secret with the repository's password" })),
     ...loginFields,

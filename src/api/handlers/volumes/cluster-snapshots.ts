@@ -1,13 +1,15 @@
 // Finds a volume's backups among those of the whole cluster, for `davit volume snapshots` and `davit volume restore`.
 // The state that a confined token sees has no such backups.
 
-import type { EarlierBackupsView } from "#contract/volumes/backups.ts";
+import type { BackupSourceRequest, EarlierBackupsView } from "#contract/volumes/backups.ts";
 import { clusterBackupOf, savedVolumeOf } from "#core/backups/cluster/entries.ts";
 import { backupRecordOf, isSameSnapshot } from "#core/backups/volume-backups.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import type { ClusterBackup } from "#core/model/cluster/cluster-backup.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
+import type { State } from "#core/model/world.ts";
 import { answerWithin } from "../../backend/answer-within.ts";
 import type { Backend } from "../../backend/backend.ts";
 import type { Actor } from "../../server/context.ts";
@@ -34,6 +36,18 @@ export async function listClusterSnapshots(
   }
 }
 
+function clusterSource({ repository }: ClusterBackup, volume: string): BackupSource {
+  return { repository, volume, password: "", isOfCluster: true };
+}
+
+/** Returns the cluster's backups as a source, unless the request names another place, or a password or login. */
+export function clusterSourceFor(state: State, name: string, from: BackupSourceRequest): BackupSource | undefined {
+  const backup = clusterBackupOf(state);
+  const { repository = backup?.repository, volume = name, ...login } = from;
+  const isMeant = backup !== undefined && repository === backup.repository && Object.keys(login).length === 0;
+  return isMeant ? clusterSource(backup, volume) : undefined;
+}
+
 /** Returns the snapshot and its source, if `requested` means one of these backups. "latest" is the newest of both kinds. */
 export async function findClusterSnapshot(
   backend: Backend,
@@ -43,7 +57,7 @@ export async function findClusterSnapshot(
   const { state } = backend.world();
   const [backup, volume] = [clusterBackupOf(state), findByNameOrId("volume", state.volume.values(), ref)];
   if (backup === undefined) return undefined;
-  const source = { repository: backup.repository, volume: volume.name, password: "", isOfCluster: true } as const;
+  const source = clusterSource(backup, volume.name);
   const hasOwn = (volume.backup ?? backupRecordOf(state, volume.id).usedSettings) !== undefined;
   if (requested === "latest") {
     const { snapshot } = savedVolumeOf(state, volume.name) ?? {};

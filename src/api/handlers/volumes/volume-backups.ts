@@ -16,7 +16,7 @@ import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { findSecretByName } from "#core/commands/access/secret-values.ts";
-import { resolveBackupSource } from "#core/commands/backups/backup-sources.ts";
+import { knownSettings, resolveBackupSource } from "#core/commands/backups/backup-sources.ts";
 import { chooseReaderNode } from "#core/commands/backups/due-backups.ts";
 import {
   type BackUpInput,
@@ -44,7 +44,7 @@ import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { toIsoTime } from "../../views/base/view-helpers.ts";
 import { volumeBackupView } from "../../views/volumes/backup-views.ts";
-import { findClusterSnapshot, listClusterSnapshots } from "./cluster-snapshots.ts";
+import { clusterSourceFor, findClusterSnapshot, listClusterSnapshots } from "./cluster-snapshots.ts";
 import { findEarlierBackups } from "./earlier-backups.ts";
 
 export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof contract> {
@@ -79,17 +79,13 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
             ...(await findClusterSnapshot(backend, id, snapshot)),
           }),
         );
-      const { source, snapshots, volume } = await resolveSourceSnapshots(deps, request.actor, "volume.restore", {
-        ref,
-        from,
-        node,
-      });
-      checkHasSnapshot(source, snapshots, snapshot);
+      const { volume, ...found } = await searchSnapshots(deps, request.actor, "volume.restore", { ref, from, node });
+      const chosen = chooseSource(found, snapshot);
       if (volume !== undefined)
         return await runCommand(request, "volume.restore", ref, (id) =>
-          prepareRestore(backend, restoreVolume, { ...input, ref: id, source }),
+          prepareRestore(backend, restoreVolume, { ...input, ref: id, ...chosen }),
         );
-      const command = await prepareRestore(backend, restoreNewVolume, { ...input, ref, source });
+      const command = await prepareRestore(backend, restoreNewVolume, { ...input, ref, ...chosen });
       const { result } = await mutate(deps, request.actor, "volume.restore", command, ref);
       return volumeBackupView(backend.world().state, result) ?? {};
     },
@@ -99,8 +95,8 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
       runCommand(request, "volume.cancel_restore", params.ref, cancelRestore),
     "GET /v1/volumes/{ref}/snapshots": ({ params, query, actor }) => snapshotViews(deps, actor, params.ref, query),
     "POST /v1/volumes/{ref}/snapshots/search": async ({ params: { ref }, body, actor }) =>
-      (await resolveSourceSnapshots(deps, actor, "volume.search_snapshots", { ref, ...body })).snapshots.map(
-        snapshotView,
+      (await searchSnapshots(deps, actor, "volume.search_snapshots", { ref, ...body })).snapshots.map(
+        ({ source, ...one }) => ({ ...snapshotView(one), ...optionalField("isOfCluster", source.isOfCluster) }),
       ),
   };
 }
@@ -197,36 +193,59 @@ async function listSnapshots(
   }
 }
 
+type FoundSnapshot = Snapshot & { readonly source: BackupSource };
+/** `source` is where davit has looked first. */
+type Search = { readonly source: BackupSource; readonly snapshots: readonly FoundSnapshot[] };
+
 /**
- * Resolves the backup source in a request and lists its snapshots. The snapshots may belong to any stack, so a token
- * that is limited to one stack is refused.
+ * Lists the snapshots of the source in a request, oldest first. The cluster's repository may have both kinds of backups.
+ * The snapshots may belong to any stack, so a token that is limited to one stack is refused.
  */
-async function resolveSourceSnapshots(
+async function searchSnapshots(
   deps: ApiDependencies,
   actor: Actor,
   action: string,
   { ref, from, node }: { readonly ref: string; readonly from: BackupSourceRequest; readonly node?: string | undefined },
-): Promise<{ readonly source: BackupSource; readonly snapshots: readonly Snapshot[]; readonly volume?: Volume }> {
+): Promise<Search & { readonly volume: Volume | undefined }> {
   refuseIfConfined(deps, actor, { action, subject: ref, ...REFUSED_OTHER_BACKUPS });
   requireStackAccess(deps, actor, action, undefined);
-  const world = deps.backend.world();
+  const { backend, nodeQueries, nodeStreamLimits } = deps;
+  const world = backend.world();
   const volume = [...world.state.volume.values()].find(({ id, name }) => id === ref || name === ref);
-  const source = resolveBackupSource(world.state, volume?.name ?? ref, from);
+  const name = volume?.name ?? ref;
+  const ofCluster = clusterSourceFor(world.state, name, from);
+  const source = resolveBackupSource(world.state, name, from, ofCluster?.repository);
   const reader = readerNodeOf(world, source.volume, volume, node);
-  const list = (): Promise<readonly Snapshot[]> => deps.backend.repositorySnapshots(source, reader.id);
-  const snapshots = await deps.nodeStreamLimits
-    .during(actor, reader, list)
-    .catch((error: unknown) => rethrowWithHint(error, source.repository));
-  return { source, snapshots, ...(volume && { volume }) };
+  const listOwn = async (): Promise<readonly FoundSnapshot[]> => {
+    const list = (): Promise<readonly Snapshot[]> => backend.repositorySnapshots(source, reader.id);
+    const own = await nodeStreamLimits
+      .during(actor, reader, list)
+      .catch((error: unknown) => rethrowWithHint(error, source.repository));
+    return own.map((one) => ({ ...one, source }));
+  };
+  if (ofCluster?.repository !== source.repository) return { source, volume, snapshots: await listOwn() };
+  const saved = await nodeQueries.run(actor, "snapshots of the cluster", source.volume, () =>
+    backend.clusterBackups.snapshotsOf(source.volume),
+  );
+  // Most volumes have no backups of their own there, and then neither a password nor a login for them.
+  const hasOwn = knownSettings(world.state, source.volume).some(({ repository }) => repository === source.repository);
+  const own = await listOwn().catch((error: unknown) => {
+    if (hasOwn || (saved.length === 0 && from.repository !== undefined)) throw error;
+    return [];
+  });
+  const snapshots = [...own, ...saved.map((one) => ({ ...one, source: ofCluster }))];
+  return { source, volume, snapshots: snapshots.sort((a, b) => a.atMs - b.atMs) };
 }
 
-/** Throws `not_found` if the source lacks the requested snapshot, so that a typo does not create a new volume. */
-function checkHasSnapshot(
-  { volume, repository }: BackupSource,
-  snapshots: readonly Snapshot[],
+/** Throws `not_found` if the search lacks the requested snapshot, so that a typo does not create a new volume. */
+function chooseSource(
+  { source: { volume, repository }, snapshots }: Search,
   requestedId: string,
-): void {
-  if (snapshots.some(({ id }) => requestedId === "latest" || isSameSnapshot(id, requestedId))) return;
+): { readonly source: BackupSource; readonly snapshot: string } {
+  const matching = snapshots.filter(({ id }) => requestedId === "latest" || isSameSnapshot(id, requestedId));
+  const { id, source } = matching.findLast(({ isIncomplete }) => isIncomplete !== true) ?? matching.at(-1) ?? {};
+  // The cluster's repository also has snapshots that no index names, so "latest" would not do there.
+  if (id !== undefined && source !== undefined) return { source, snapshot: source.isOfCluster ? id : requestedId };
   throw new DavitError(
     "not_found",
     `${repository} has no backup ${requestedId === "latest" ? "" : `${requestedId} `}of ${volume}`,

@@ -14,7 +14,7 @@ import {
   isRepositoryMissing,
   missingRepositoryHint,
 } from "#core/backups/volume-backups.ts";
-import { DavitError } from "#core/base/errors.ts";
+import { DavitError, ignoreNotFound } from "#core/base/errors.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { withShortDigest } from "#core/model/services/image.ts";
@@ -117,6 +117,19 @@ export function rethrowWithFromFlagHint(command: string): (error: unknown) => ne
   };
 }
 
+/** Returns the backups that the cluster's own backup has of a volume that does not exist. */
+export async function findRemovedVolume(context: CliContext, ref: string): Promise<readonly SnapshotView[]> {
+  const client = await context.client();
+  if ((await client("GET /v1/volumes/{ref}", { ref }).catch(ignoreNotFound)) !== undefined) return [];
+  try {
+    return await client("POST /v1/volumes/{ref}/snapshots/search", { ref, body: { from: {} } });
+  } catch (error) {
+    // The cluster has no backup, this is no volume's name, or the token may not search.
+    if (error instanceof DavitError && ["invalid_input", "forbidden"].includes(error.code)) return [];
+    throw error;
+  }
+}
+
 export type BackupWaitFlags = { readonly detach: boolean; readonly timeout: number };
 type BackupFlags = BackupWaitFlags &
   LoginFlags & { readonly to?: string; readonly verify: boolean; readonly force: boolean };
@@ -204,6 +217,9 @@ export const volumeSnapshots = buildCommand<
         json,
       );
     }
+    const ofRemoved =
+      ref === undefined ? [] : (await findRemovedVolume(this, ref)).map((one) => ({ volume: ref, ...one }));
+    if (ofRemoved.length > 0) return printSnapshots(this, ofRemoved, json);
     const volumes =
       ref === undefined
         ? (await client("GET /v1/volumes")).filter(

@@ -22,6 +22,7 @@ import {
   BACKUP_WAIT_FLAGS,
   type BackupWaitFlags,
   endedEarlyError,
+  findRemovedVolume,
   NODE_FLAG,
   rethrowWithFromFlagHint,
   SOURCE_FLAGS,
@@ -76,7 +77,7 @@ async function restore(context: CliContext, refs: readonly string[], flags: Rest
   const choice = {
     ...optionalField("snapshot", flags.snapshot),
     ...optionalField("node", node),
-    ...optionalField("from", sourceOf(flags)),
+    ...optionalField("from", sourceOf(flags) ?? (await sourceIfRemoved(context, refs))),
   };
   const targets = await Promise.all(refs.map((ref) => findTarget(context, ref, choice)));
   const volumes = targets.flatMap(({ volume }) => volume ?? []);
@@ -93,6 +94,12 @@ async function restore(context: CliContext, refs: readonly string[], flags: Rest
   // This comes last, so that a failed restore gives up no data.
   if (node !== undefined) for (const volume of emptied) await startEmpty(context, consent, volume, node);
   for (const { ref } of targets.filter(hasFurtherServices)) if (!(await waitForServicesOf(context, ref, flags))) return;
+}
+
+/** A source without a repository means the cluster's own backup. */
+async function sourceIfRemoved(context: CliContext, refs: readonly string[]): Promise<BackupChoice["from"]> {
+  const found = await Promise.all(refs.map((ref) => findRemovedVolume(context, ref)));
+  return found.every((snapshots) => snapshots.length > 0) ? {} : undefined;
 }
 
 function hasFurtherServices({ volume }: Target, index: number, all: readonly Target[]): boolean {

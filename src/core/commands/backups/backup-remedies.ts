@@ -83,7 +83,7 @@ export function restoreCommand(
     ["--node", state.node.get(nodeId ?? "")?.name],
     ["--from", source?.repository],
     ["--from-volume", source?.volume === name ? undefined : source?.volume],
-    ["--password-secret", source?.password],
+    ["--password-secret", source?.isOfCluster === true ? undefined : source?.password],
   ].flatMap(([flag, value]) => (value === undefined ? [] : `${flag} ${quoteWord(value)}`));
   return ["davit volume restore", name, ...flags, ...loginFlags(source ?? {})].join(" ");
 }

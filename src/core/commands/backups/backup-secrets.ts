@@ -9,7 +9,7 @@ import type { SecretValue } from "../../model/access/secret.ts";
 import type { Volume } from "../../model/records.ts";
 import { S3_KEY_VARIABLES } from "../../model/volumes/backup-repository.ts";
 import { SSH_KEY_VARIABLE, type VolumeBackup, PASSWORD_SECRET } from "../../model/volumes/volume-backup.ts";
-import type { State } from "../../model/world.ts";
+import { type State, volumeByName } from "../../model/world.ts";
 import { findSecretByName, storeSecret } from "../access/secret-values.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { type CommandContext, type CommandOutcome, unchanged } from "../base/command.ts";
@@ -84,9 +84,10 @@ export function backupSecrets(
     Object.entries(secretByVariable).map(([variable, name]) => {
       const value = state.secretValue.get(findSecretByName(state, name)?.value ?? "");
       if (value !== undefined) return [variable, decrypt(value.sealed)];
+      const generator = volumeByName(state, volume.name) ? `davit volume backup ${volume.name}` : "A volume's backup";
       const advice =
         name === PASSWORD_SECRET
-          ? `davit volume backup ${volume.name} generates it, for the first backup and after a restore of the coordinator. For the backups of an earlier cluster, give its recovery key or their password to davit secret create ${name}`
+          ? `${generator} generates it, for the first backup and after a restore of the coordinator. For the backups of an earlier cluster, give its recovery key or their password to davit secret create ${name}`
           : `Create it: davit secret create ${name}`;
       throw new DavitError(
         "not_found",

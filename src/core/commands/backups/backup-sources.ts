@@ -17,11 +17,16 @@ export type BackupSourceInput = Partial<BackupSource>;
  * backed up. If that volume no longer exists, they come from the target volume. Throws `invalid_input` if there is no
  * valid repository.
  */
-export function resolveBackupSource(state: State, name: string, input: BackupSourceInput): BackupSource {
+export function resolveBackupSource(
+  state: State,
+  name: string,
+  input: BackupSourceInput,
+  fallbackRepository?: string,
+): BackupSource {
   const { volume = name } = input;
   const known = [volume, name].flatMap((candidate) => knownSettings(state, candidate));
   const defaults = known.find(({ repository }) => repository === input.repository) ?? known[0];
-  const { repository, password = PASSWORD_SECRET, secretEnv, sshKey } = { ...defaults, ...input };
+  const { repository = fallbackRepository, password = PASSWORD_SECRET, secretEnv, sshKey } = { ...defaults, ...input };
   const invalidInputError = (reason: string, hint: string): DavitError =>
     new DavitError("invalid_input", `cannot read the backups of ${volume}: ${reason}`, { hint });
   if (!VOLUME_NAME.test(volume))
@@ -49,7 +54,7 @@ export function invalidVariableOf({ secretEnv = {} }: BackupLogin): string | und
 /**
  * Lists a volume's known backup settings: first the settings of its last backup, then the settings in its Compose file.
  */
-function knownSettings(state: State, name: string): readonly BackupSourceInput[] {
+export function knownSettings(state: State, name: string): readonly BackupSourceInput[] {
   const volume = volumeByName(state, name);
   if (volume === undefined) return [];
   return [state.volumeBackup.get(volume.id)?.usedSettings, volume.backup].filter((settings) => settings !== undefined);
