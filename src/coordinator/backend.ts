@@ -208,7 +208,7 @@ function nodeOfTask(input: BackendInput, id: TaskId): Node {
       "unavailable",
       `cannot reach task ${id}: it has no node yet: ${task.waitReason ?? "it is pending"}`,
       {
-        hint: "see what it waits for: davit service ps",
+        hint: "see what it waits for: davit service ps SERVICE",
       },
     );
   }

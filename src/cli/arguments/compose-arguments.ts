@@ -31,7 +31,7 @@ const USE_JSON = "use --json";
 const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   deploy: {
     "--always-recreate-deps": "use --force-recreate",
-    "--scale": "set deploy.replicas in the Compose file, or run davit scale",
+    "--scale": "set deploy.replicas in the Compose file, or run davit scale SERVICE=N",
     "-t": SET_GRACE_PERIOD,
     "--wait-timeout": "use --timeout, such as --timeout 60s",
     "--no-build": "leave it out: davit builds only with --build",

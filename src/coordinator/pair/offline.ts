@@ -34,7 +34,9 @@ export async function readMemberIdentity(
   throw new DavitError(
     "storage_failed",
     `cannot use the data directory: its database belongs to a coordinator with a standby, but ${MEMBER_FILE} is missing or does not match`,
-    { hint: "if the other member works, run davit standby add there. Otherwise restore a backup: davit restore FILE" },
+    {
+      hint: "if the other member works, run davit standby add NODE there. Otherwise restore a backup: davit restore FILE",
+    },
   );
 }
 

@@ -184,6 +184,6 @@ export function dashboardNotes(state: State, reports: NodeReports): readonly str
   return [
     reportedUrl === undefined
       ? `the dashboard is served at ${restoredUrl} again. To turn it off: davit dashboard disable`
-      : `the dashboard is no longer served at ${reportedUrl}. To turn it on there: davit dashboard enable`,
+      : `the dashboard is no longer served at ${reportedUrl}. To turn it on there: davit dashboard enable HOST`,
   ];
 }

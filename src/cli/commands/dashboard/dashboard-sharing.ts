@@ -70,7 +70,9 @@ function reportEnabled(context: CliContext, host: string, view: DashboardView): 
       hint: `point ${host} to the nodes and open port 80, then run davit certificate renew ${host}. Or use --tls internal`,
     });
   if (view.nodes.length === 0)
-    throw new DavitError("unavailable", `${prefix}: the cluster has no node`, { hint: "add one: davit node add" });
+    throw new DavitError("unavailable", `${prefix}: the cluster has no node`, {
+      hint: "add one: davit node add USER@HOST",
+    });
   const nonServingNodes = view.nodes.filter(({ state }) => state !== "serving");
   if (nonServingNodes.length === view.nodes.length)
     throw new DavitError("unavailable", `${prefix}: no node serves it`, {

@@ -41,7 +41,7 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
   docs: {
     brief: "move a node's tasks to other nodes, and wait until it is empty",
     fullDescription:
-      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. If a service would stop because no other node can run it, a terminal asks, and a script needs --yes. Such tasks are stopped immediately. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate. With --move-volumes their data is first moved to other nodes, one volume at a time; if some of it stays, the command fails. Backups, writable host folders and volumes that no service uses stay on the node, and the command names them.",
+      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. If a service would stop because no other node can run it, a terminal asks, and a script needs --yes. Such tasks are stopped immediately. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate NODE. With --move-volumes their data is first moved to other nodes, one volume at a time; if some of it stays, the command fails. Backups, writable host folders and volumes that no service uses stay on the node, and the command names them.",
   },
   parameters: {
     positional: NODE_REF,

@@ -115,6 +115,6 @@ export function describeRisk(view: StandbyView | undefined): string {
       : `${other} may have worked alone. The changes that it accepted in that time are lost.`,
     `Go on only if ${other} is off. Otherwise there are two coordinators until they reach each other, and a task that must never run twice may run twice.`,
     `Start ${other} again only while this machine runs and can be reached. Alone, it could continue with its old data.`,
-    `Afterwards, no new task gets a volume until ${other} answers or you run davit node confirm-dead. davit status shows what else is left to do.`,
+    `Afterwards, no new task gets a volume until ${other} answers or you run davit node confirm-dead ${other}. davit status shows what else is left to do.`,
   ].join("\n");
 }

@@ -16,7 +16,9 @@ const UNSCHEDULABLE_HINT = "the service's tasks start as soon as a node can run 
 
 export function timeoutError(timeoutMs: number, lastProgress: readonly ProgressView[]): DavitError {
   const pendingServices = lastProgress.filter((service) => !service.done);
-  const onlyRoutesRemain = pendingServices.length > 0 && pendingServices.every(({ state }) => state === "converged");
+  const onlyRoutesRemain = pendingServices.every(({ state }) => state === "converged");
+  const names = pendingServices.map(({ service }) => service).join(" ");
+  const command = onlyRoutesRemain ? "davit status" : `davit service ps ${names}`;
   const summary = pendingServices.map((service) => `${service.service}: ${service.message}`).join("; ");
   return new DavitError(
     "timeout",
@@ -28,7 +30,7 @@ export function timeoutError(timeoutMs: number, lastProgress: readonly ProgressV
       hint:
         pendingServices.length > 0 && pendingServices.every(({ state }) => state === "unplaceable")
           ? UNSCHEDULABLE_HINT
-          : `the change continues in the background: see ${onlyRoutesRemain ? "davit status" : "davit service ps"}. Use --timeout to wait longer`,
+          : `the change continues in the background: see ${command}. Use --timeout to wait longer`,
     },
   );
 }

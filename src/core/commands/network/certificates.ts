@@ -3,6 +3,7 @@
 
 import { closestMatch, didYouMean } from "../../base/closest-match.ts";
 import { DavitError } from "../../base/errors.ts";
+import { quoteWord } from "../../base/shell-word.ts";
 import { allRoutes } from "../../facts/network/ingress.ts";
 import { type Certificate, listedCertificates } from "../../model/network/certificate.ts";
 import { certificateName, coversHost, hostNameError } from "../../model/network/ingress.ts";
@@ -57,7 +58,7 @@ export function removeCertificate(name: string): Command<Certificate> {
     const routeUsingCertificate = routesUsing(state, name).find(({ isExplicit }) => isExplicit);
     if (record.source !== "own")
       throw new DavitError("conflict", `cannot remove certificate ${name}: davit manages it, for ingress routes`, {
-        hint: "davit removes it when no route uses it any more. To replace it now: davit certificate renew",
+        hint: `davit removes it when no route uses it any more. To replace it now: davit certificate renew ${quoteWord(name)}`,
       });
     if (routeUsingCertificate !== undefined)
       throw new DavitError(
@@ -83,7 +84,7 @@ export function renewCertificate(name: string): Command<Certificate> {
     const record = findCertificate(state, "renew", name);
     if (record.source === "own")
       throw new DavitError("conflict", `cannot renew certificate ${name}: you added it yourself`, {
-        hint: "add the new one under the same name: davit certificate add",
+        hint: `add the new one under the same name: ${commandToAdd(name)}`,
       });
     const changeSet = new ChangeSet();
     const next = changeSet.replace("certificate", record, { ...record, isRenewalRequested: true });
@@ -105,7 +106,8 @@ export function validateCertificateReferences(
       const record = state.certificate.get(tls.certificate);
       if (record?.encryptedPem === undefined) {
         const suggestion = closestMatch(tls.certificate, listedCertificates(state.certificate).keys());
-        const hint = suggestion === undefined ? "; add it first: davit certificate add" : didYouMean(suggestion);
+        const hint =
+          suggestion === undefined ? `; add it first: ${commandToAdd(tls.certificate)}` : didYouMean(suggestion);
         return [validationError(name, `${where}: there is no certificate '${tls.certificate}'${hint}`)];
       }
       return record.hosts.some((pattern) => coversHost(pattern, host))
@@ -131,4 +133,8 @@ function findCertificate(state: State, verb: string, name: string): Certificate 
   throw new DavitError("not_found", `there is no certificate '${name.slice(0, 80)}' to ${verb}`, {
     hint: suggestion === undefined ? "list the certificates: davit certificate ls" : `did you mean ${suggestion}?`,
   });
+}
+
+function commandToAdd(name: string): string {
+  return `davit certificate add ${quoteWord(name)} --cert FILE --key FILE`;
 }

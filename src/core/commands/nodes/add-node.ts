@@ -118,7 +118,7 @@ function freeSubnet(state: State): string {
   const subnet = nextSubnet(parseCidr(pool), used);
   if (subnet !== undefined) return subnet;
   throw new DavitError("conflict", `cannot join the host: the address pool ${pool} has no free subnet`, {
-    hint: "remove nodes that no longer exist: davit node rm --force",
+    hint: "remove nodes that no longer exist: davit node rm --force NODE",
   });
 }
 

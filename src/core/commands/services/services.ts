@@ -478,7 +478,7 @@ function applyPatch(spec: ServiceSpec, patch: ServicePatch): ServiceSpec {
       "conflict",
       `cannot update ${spec.name}: it is a function, so it has no image and no command`,
       {
-        hint: "change its source file, and run davit function deploy or davit deploy again",
+        hint: "change its source file, and run davit function deploy FILE or davit deploy again",
       },
     );
   const patchedContainer = {

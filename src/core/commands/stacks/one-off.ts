@@ -84,14 +84,14 @@ function copyService(
       );
     if (isProgram(sourceSpec.template.container))
       throw new DavitError("not_supported", `cannot run a command for ${sourceSpec.name}: it is a program`, {
-        hint: `run the command beside a running task: davit service exec ${sourceSpec.name}`,
+        hint: `run the command beside a running task: davit service exec ${sourceSpec.name} COMMAND`,
       });
     const main = mainServiceOf(sourceSpec.template);
     if (main !== undefined)
       throw new DavitError(
         "not_supported",
         `cannot run a command for ${sourceSpec.name}: it uses the network of ${main}`,
-        { hint: `run the command in its container: davit service exec ${sourceSpec.name}` },
+        { hint: `run the command in its container: davit service exec ${sourceSpec.name} COMMAND` },
       );
     const id = context.newId<"service">();
     const name = oneOffName(sourceSpec.name, id);

@@ -68,7 +68,7 @@ export async function detectClone(
     "this disk now runs on another machine with another address, so the host stays out of the mesh. " +
     (machine.isEdgeNode === true
       ? "If this machine replaces the node, run davit node invite NODE and join it again"
-      : "If this machine replaces the node, run davit node update NODE --address ADDRESS. If it is a clone, run davit node add")
+      : "If this machine replaces the node, run davit node update NODE --address ADDRESS. If it is a clone, run davit node add USER@HOST")
   );
 }
 
