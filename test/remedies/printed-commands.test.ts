@@ -7,6 +7,8 @@ import { parseFaults, printedCommands } from "./printed-commands.ts";
 
 /** Help texts and terminal messages in which the search misses the end of the command. None is shown for copying. */
 const MISREAD: readonly string[] = [
+  "davit backup without a file",
+  "davit backup without an argument",
   "davit cp web:/app/log.txt",
   "davit dashboard has printed",
   "davit deploy does not support --pull never",
