@@ -16,6 +16,7 @@ import volumeCopies from "../../migrations/0013_volume_copies.sql" with { type: 
 import images from "../../migrations/0014_images.sql" with { type: "text" };
 import standbyPair from "../../migrations/0015_pair.sql" with { type: "text" };
 import deployments from "../../migrations/0016_deployments.sql" with { type: "text" };
+import lists from "../../migrations/0017_lists.sql" with { type: "text" };
 
 export type Migration = { readonly version: number; readonly name: string; readonly sql: string };
 
@@ -35,4 +36,5 @@ export const MIGRATIONS: readonly Migration[] = [
   { version: 14, name: "images", sql: images },
   { version: 15, name: "pair", sql: standbyPair },
   { version: 16, name: "deployments", sql: deployments },
+  { version: 17, name: "lists", sql: lists },
 ];

@@ -9,6 +9,7 @@ import type { Rebuild } from "#core/model/cluster/rebuild.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { networkOf, serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";
+import { setList } from "#test/set-list.ts";
 import { deploy, type Serving } from "./serving.ts";
 
 /** Creates a certificate for shop.example.com, signed by an external authority. */
@@ -44,7 +45,7 @@ export function addDataRollback({ backend: { model } }: Serving): void {
     deployment: 1,
     items: [{ ...place, id: asId("item"), snapshot: "1a2b3c4d", bytes: 0, state: "swapped", keptAs: "/a.replaced-1" }],
   };
-  model.state.cluster.set("cluster", { ...clusterOf(model.state), dataRollbacks: [rollback] });
+  setList(model.state, "dataRollback", [rollback]);
 }
 
 /** Adds nodes, a stack, a certificate, a token, a secret and a registry login to the cluster. */

@@ -27,6 +27,7 @@ import { DavitError } from "#core/base/errors.ts";
 import { asId, type NodeId, type TaskId } from "#core/base/ids.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
+import { putEntry } from "#core/model/lists.ts";
 import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
 import type { AuditEntry, DavitEvent, CurrentListener } from "#core/model/records.ts";
 import type { DataPlace, FoundDatabase } from "#core/model/volumes/database-files.ts";
@@ -284,10 +285,9 @@ class FakeCluster {
       },
       invitations: {
         invite: async ({ name, site = name }, invitedBy) => {
-          const [cluster, expiresAtMs] = [clusterOf(this.model.state), this.model.nowMs + 3_600_000];
+          const expiresAtMs = this.model.nowMs + 3_600_000;
           const keys = { nodeId: name as NodeId, encryptedSecret: "", publicKey: name };
-          const invitations = [...(cluster.invitations ?? []), { name, site, invitedBy, expiresAtMs, ...keys }];
-          this.model.state.cluster.set(cluster.id, { ...cluster, invitations });
+          applyChanges(this.model.state, [putEntry("invitation", { name, site, invitedBy, expiresAtMs, ...keys })]);
           return { name, site, token: `token-from-${invitedBy}`, expiresAt: new Date(expiresAtMs).toISOString() };
         },
       },

@@ -1,9 +1,9 @@
 // Lets tests describe a volume's copies by lists of nodes, which is shorter than one entry for each copy. The lists are
-// those of the stored form, so these tests also pass through its translator.
+// those of schema 16, so these tests also pass through its migration.
 
 import { withSetFields } from "#core/base/set-fields.ts";
 import type { VolumePin } from "#core/model/volumes/volume-pin.ts";
-import { parsePin, serializePin, type StoredPin } from "#workers/store/stored-pins.ts";
+import { parsePin, serializePin, type StoredPin } from "#migrations/0017_pins.ts";
 
 export type PinLists = Omit<StoredPin, "madeOn" | "old" | "isRenewed" | "isForgotten"> &
   Pick<VolumePin, "hasReplacedData" | "wasResetToEmpty"> & {

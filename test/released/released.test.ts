@@ -8,6 +8,7 @@ import { describe, expect, test } from "vitest";
 import { loadCompose } from "#cli/operations/load/compose-files.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
 import { BUNDLE_FOLDER } from "#core/model/functions/function.ts";
+import { isListKind } from "#core/model/lists.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { decodeFolder } from "#core/model/volumes/folder-contents.ts";
 import { Harness } from "#test/cli/harness.ts";
@@ -21,6 +22,7 @@ const RELEASES = readdirSync(import.meta.dirname, { withFileTypes: true })
 
 /**
  * The first release that has each record kind added after 0.1.0. Add every new kind here, with the upcoming release.
+ * A list may be empty, and test/store/lists.test.ts has an entry for each.
  */
 const FIRST_RELEASE: Readonly<Record<string, string>> = {
   removedNode: "0.2.0",
@@ -44,7 +46,7 @@ function withoutUpgradeStep(losses: readonly string[]): readonly string[] {
 }
 
 function hasKind(release: string, kind: string): boolean {
-  return Bun.semver.order(release, FIRST_RELEASE[kind] ?? "0.1.0") >= 0;
+  return !isListKind(kind) && Bun.semver.order(release, FIRST_RELEASE[kind] ?? "0.1.0") >= 0;
 }
 
 /** Fields that are not compared: messages for humans, and values that depend on the time of the request. */

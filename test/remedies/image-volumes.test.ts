@@ -2,9 +2,9 @@
 
 import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { imageVolumePinsOf } from "#core/facts/volumes/image-volumes.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { setList } from "#test/set-list.ts";
 import { paste, problemsOf } from "./owner.ts";
 import { folderWith, serveServices } from "./shop.ts";
 
@@ -84,13 +84,12 @@ test("a replica whose host has given its name to another one starts there after 
   await paste(serving, "davit stop -p shop --detach");
   replicas();
   // davit 0.4.0 has left such a pin when it replaced a host.
-  const cluster = clusterOf(model.state);
   const imageVolumePins = imageVolumePinsOf(model.state).map((pin) => ({
     ...pin,
     nodeId: asId<"node">("gone"),
     hostKey: "old",
   }));
-  model.state.cluster.set(cluster.id, { ...cluster, imageVolumePins });
+  setList(model.state, "imageVolumePin", imageVolumePins);
   await paste(serving, "davit start -p shop --detach");
   expect(replicas()).toEqual([]);
   expect(JSON.stringify(await problemsOf(serving))).toContain(

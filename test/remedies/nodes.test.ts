@@ -9,8 +9,6 @@ import { nodeAssignment } from "#core/assignments/assignments.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
 import { addNode } from "#core/commands/nodes/add-node.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { withKnownFolders } from "#core/facts/volumes/known-folders.ts";
 import { createKeyPair } from "#ssh/base/key-pair.ts";
 import { fingerprint, hostKeyError } from "#ssh/keys/host-keys.ts";
 import { deploy, serve, type Serving } from "#test/api/serving.ts";
@@ -18,6 +16,7 @@ import { CoordinatorMachine, NEW_BINARY } from "#test/cli/coordinator-machine.ts
 import { Harness, type HarnessOptions } from "#test/cli/harness.ts";
 import { allLists, pinFrom } from "#test/fakes/pins.ts";
 import { type ServiceChanges, serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { setList } from "#test/set-list.ts";
 import { onlyCommandIn } from "./commands.ts";
 import { expectRemedyEnds, paste, pasteRemedy, problemOf, problemsOf } from "./owner.ts";
 
@@ -192,11 +191,8 @@ describe("the replacement of a dead host", () => {
     const serving = await serveNodes(3);
     const { model } = serving.backend;
     await deployDatabase(serving, { template: { ...template, container: { ...container, mounts } } });
-    const [cluster, folder] = [
-      clusterOf(model.state),
-      { nodeId: N2, nodeName: "n2", path: "/srv/db", directory: "old" },
-    ];
-    model.state.cluster.set(cluster.id, withKnownFolders(cluster, [folder]));
+    const folder = { nodeId: N2, nodeName: "n2", path: "/srv/db", directory: "old" };
+    setList(model.state, "knownFolder", [folder]);
     model.lose(N2);
     serving.backend.run(60_000);
     expect(await expectRemedyEnds(serving, "node_down", AGREES)).toContain(

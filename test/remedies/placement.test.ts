@@ -179,7 +179,7 @@ test("a service with a network folder fails over to a node that has mounted it",
 test("a service from an earlier release keeps its task and its failover, until the remedy ties it to its folder", async () => {
   const { serving, model, state, deploy, nodesOf, outages } = await start({ db: DB });
   for (const { keepsHostTies: _, ...service } of state.service.values()) state.service.set(service.id, service);
-  for (const { folderPins: _, ...cluster } of state.cluster.values()) state.cluster.set(cluster.id, cluster);
+  state.folderPin.clear();
   const taskIds = [...state.task.keys()];
   await deploy({ db: DB });
   expect([...state.task.keys()]).toEqual(taskIds);

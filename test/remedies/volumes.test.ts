@@ -6,13 +6,13 @@ import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
 import { VolumeDeletionController } from "#coordinator/volumes/volume-deletion-controller.ts";
 import { asId } from "#core/base/ids.ts";
 import { addNode } from "#core/commands/nodes/add-node.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { Volume } from "#core/model/records.ts";
 import { deploy, serve, type Serving } from "#test/api/serving.ts";
 import { N1, N2 } from "#test/cli/served-shop.ts";
 import { HistoryCluster } from "#test/coordinator/volumes/history-cluster.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { setList } from "#test/set-list.ts";
 import { commandsIn } from "./commands.ts";
 import { expectRemedyEnds, paste, type PasteOptions, pasteRemedy, problemOf, problemsOf } from "./owner.ts";
 
@@ -137,7 +137,7 @@ test("the remedy for a new volume that waits for an unknown host names that host
   const { cluster, serving, owner } = await start();
   const { state } = cluster.shop.world;
   const unreportedHosts = [{ name: "n9", host: "10.0.0.9", hasJoinedAfterBackup: true }] as const;
-  state.cluster.set("cluster", { ...clusterOf(state), unreportedHosts });
+  setList(state, "unreportedHost", unreportedHosts);
   await deploy(serving.client, stackOf("blog", [serviceOf("blog", "db", { replicas: 1, volume: "blog_data" })]));
   expect((await problemOf(serving, "volume_on_hold")).remedy).toContain("davit node add root@10.0.0.9 --name n9");
   await expectRemedyEnds(serving, "volume_on_hold", { ...owner, steps: 3, choice: "confirm-dead" });

@@ -9,7 +9,7 @@ import type { VolumePin } from "#core/model/volumes/volume-pin.ts";
 import { discard, renameNode } from "#core/volumes/discard.ts";
 import { type Cause, makeCurrent } from "#core/volumes/make-current.ts";
 import { observe } from "#core/volumes/observe.ts";
-import { parseRecord, serializeRecord } from "#workers/store/stored-names.ts";
+import { fromOldNames, toOldNames } from "#migrations/0017_names.ts";
 
 const lineage = { generation: "g2", supersedes: ["g1"] };
 const EVERY_LIST = {
@@ -32,8 +32,8 @@ const EVERY_LIST = {
   isForgotten: true,
 };
 
-const parse = (stored: object) => parseRecord("volumePin", JSON.stringify(stored));
-const serialize = (pin: VolumePin) => JSON.parse(serializeRecord("volumePin", pin)) as object;
+const parse = (stored: object) => fromOldNames("volumePin", stored as never) as VolumePin;
+const serialize = (pin: VolumePin) => JSON.parse(JSON.stringify(toOldNames("volumePin", pin))) as object;
 
 test("each stored list becomes a role or a property of a copy", () => {
   expect(parse(EVERY_LIST)).toEqual({

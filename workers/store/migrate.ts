@@ -4,13 +4,27 @@
 
 import { Database } from "bun:sqlite";
 import { DavitError } from "#core/base/errors.ts";
+import type { RecordKind } from "#core/model/records.ts";
+import { RECORD_KINDS } from "#core/model/world.ts";
+import * as schema17 from "#migrations/0017_records.ts";
 import type { Migration } from "#store/migrations.ts";
+import { readRows, writeRows } from "./rows.ts";
 
 const CREATE_MIGRATION_TABLE = `CREATE TABLE IF NOT EXISTS migration (
   version INTEGER PRIMARY KEY,
   name TEXT NOT NULL,
   hash TEXT NOT NULL
 ) STRICT`;
+
+/** The migrations that also convert records, by their version. */
+const CONVERSIONS = new Map([[17, schema17]]);
+
+/** Reads records in their present shape, also from the database of a standby, which is migrated only at a takeover. */
+export function readRecords(database: Database, kinds: readonly RecordKind[], schema: number): schema17.Rows {
+  let rows = readRows(database, kinds);
+  for (const [version, { convert }] of CONVERSIONS) if (version > schema) rows = convert(rows);
+  return rows;
+}
 
 /**
  * Applies the missing migrations and returns their versions. `saveBackup` is called once before an existing schema is
@@ -27,6 +41,8 @@ export function migrate(
   database.transaction(() => {
     for (const migration of missingMigrations) {
       database.exec(migration.sql);
+      const conversion = CONVERSIONS.get(migration.version);
+      if (conversion !== undefined) writeRows(database, conversion.convert(readRows(database, RECORD_KINDS)));
       database
         .query("INSERT INTO migration (version, name, hash) VALUES (?, ?, ?)")
         .run(migration.version, migration.name, hashOf(migration));
@@ -36,8 +52,8 @@ export function migrate(
 }
 
 /**
- * Downgrades the schema to an earlier version. Newer tables are dropped, and all other data is kept. Returns the
- * reverted versions. `saveBackup` is called once before the first change.
+ * Downgrades the schema to an earlier version. Records get their earlier shape, newer tables are dropped, and all other
+ * data is kept. Returns the reverted versions. `saveBackup` is called once before the first change.
  */
 export function migrateBack(
   database: Database,
@@ -63,6 +79,8 @@ export function migrateBack(
   }
   saveBackup(revertedVersions.at(-1) ?? 0);
   database.transaction(() => {
+    for (const { revert } of revertedVersions.toReversed().flatMap((version) => CONVERSIONS.get(version) ?? []))
+      writeRows(database, revert(readRows(database, RECORD_KINDS)));
     // Drop indexes first, because dropping a table also drops its indexes.
     for (const kind of ["index", "table"])
       for (const [name, schemaObject] of currentSchema)

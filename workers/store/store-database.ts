@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { DavitError } from "#core/base/errors.ts";
 import { mergeDeniedRequests, type DeniedRequest } from "#core/facts/access/denied-requests.ts";
 import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
-import type { AuditDraft, AuditEntry, Change, DavitEvent, RecordKind, RecordKinds } from "#core/model/records.ts";
+import type { AuditDraft, AuditEntry, Change, DavitEvent, RecordKind } from "#core/model/records.ts";
 import { RECORD_KINDS } from "#core/model/world.ts";
 import type { Commit, CommitResult, Precondition } from "#ports/store.ts";
 import type { DatabaseSnapshot } from "#store/messages.ts";
@@ -14,12 +14,11 @@ import { MIGRATIONS } from "#store/migrations.ts";
 import { Connection } from "./connection.ts";
 import { adoptEpochs, readEpochHistory } from "./epochs.ts";
 import { lockFile } from "./file-lock.ts";
-import { checkAppliedMigrations, migrate } from "./migrate.ts";
+import { checkAppliedMigrations, migrate, readRecords } from "./migrate.ts";
 import { type Pragmas, pragmasOf } from "./open-database.ts";
 import { savePreMigrationDatabase, addEpochToPreMigrationDatabases } from "./pre-migration.ts";
 import { Replica } from "./replica.ts";
 import { storageError } from "./storage-error.ts";
-import { parseRecord } from "./stored-names.ts";
 import { upsertSql, upsertValues, TABLES } from "./tables.ts";
 import { clearInUseMark, markInUse, withoutInUseMark } from "./wal-mark.ts";
 
@@ -45,7 +44,7 @@ const IS_DENIED_SQL = "json_extract(record, '$.outcome') = 'refused'";
 const TRIM_INTERVAL_ROWS = 500;
 
 export type LoadedRows = {
-  readonly records: readonly (readonly [RecordKind, readonly RecordKinds[RecordKind][]])[];
+  readonly records: readonly (readonly [RecordKind, readonly { readonly id: string }[]])[];
   readonly revision: number;
   readonly epochHistory: readonly Epoch[];
   readonly settings: readonly (readonly [string, string])[];
@@ -88,12 +87,7 @@ export class StoreDatabase {
   }
 
   load(kinds: readonly RecordKind[] = RECORD_KINDS): LoadedRows {
-    const records = kinds.map((kind) => {
-      const rows = this.connection.statement(`SELECT record FROM ${TABLES[kind].table} ORDER BY id`).all() as {
-        record: string;
-      }[];
-      return [kind, rows.map((row) => parseRecord(kind, row.record))] as const;
-    });
+    const records = [...readRecords(this.connection.database, kinds, this.replica.head().schema)];
     const epochHistory = readEpochHistory(this.connection.database);
     const settings = this.connection.statement("SELECT name, value FROM setting").all() as {
       name: string;

@@ -1,8 +1,8 @@
 // Maps each kind of record to its SQLite table and to the fields that have their own column. The whole record is also
 // stored as JSON. Pure.
 
+import { LIST_KINDS, type ListKind } from "#core/model/lists.ts";
 import type { RecordKind, RecordKinds } from "#core/model/records.ts";
-import { serializeRecord } from "./stored-names.ts";
 
 export type ColumnValue = string | number | null;
 
@@ -11,11 +11,16 @@ type Table<Kind extends RecordKind> = {
   readonly columns: Readonly<Record<string, (record: RecordKinds[Kind]) => ColumnValue>>;
 };
 
+const LIST_TABLES = Object.fromEntries(
+  LIST_KINDS.map((kind) => [kind, { table: kind.replaceAll(/[A-Z]/g, "_$&").toLowerCase(), columns: {} }]),
+) as { readonly [Kind in ListKind]: Table<Kind> };
+
 /**
  * The table and columns of each kind of record. The column `idx` is the version counter for optimistic concurrency. A
  * kind without that column cannot be used in preconditions.
  */
 export const TABLES: { readonly [Kind in RecordKind]: Table<Kind> } = {
+  ...LIST_TABLES,
   cluster: { table: "cluster", columns: {} },
   service: {
     table: "service",
@@ -112,5 +117,5 @@ export function upsertSql(kind: RecordKind): string {
 /** Returns the parameter values for `upsertSql`. */
 export function upsertValues<Kind extends RecordKind>(kind: Kind, record: RecordKinds[Kind]): ColumnValue[] {
   const columns: Table<Kind>["columns"] = TABLES[kind].columns;
-  return [record.id, ...Object.values(columns).map((read) => read(record)), serializeRecord(kind, record)];
+  return [record.id, ...Object.values(columns).map((read) => read(record)), JSON.stringify(record)];
 }

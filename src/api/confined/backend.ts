@@ -4,6 +4,7 @@
 
 import type { Duplex } from "node:stream";
 import type { DeployStepView } from "#contract/services/stacks.ts";
+import { deepEqual } from "#core/base/canonical.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { TaskId } from "#core/base/ids.ts";
 import { LimitedQueue } from "#core/base/limited-queue.ts";
@@ -26,8 +27,9 @@ import {
   addressFilter,
 } from "#core/confinement/hidden-texts.ts";
 import { visibleState } from "#core/confinement/visible-state.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import type { Cluster, DavitEvent, Volume } from "#core/model/records.ts";
+import type { StackGrants } from "#core/model/access/grants.ts";
+import { listOf } from "#core/model/lists.ts";
+import type { DavitEvent, Volume } from "#core/model/records.ts";
 import { matchesStack } from "#core/model/services/stack-name.ts";
 import type { State } from "#core/model/world.ts";
 import type { Backend, EventPage, TaskLogLine } from "../backend/backend.ts";
@@ -145,7 +147,7 @@ function confinedActions(backend: Backend, confinement: Confinement) {
     return record;
   };
   const session = async (id: TaskId, open: () => Promise<Duplex>): Promise<Duplex> => {
-    const { stackGrants } = clusterOf(backend.world().state);
+    const stackGrants = listOf(backend.world().state, "stackGrants");
     task(id);
     const stream = await open();
     endWithGrants(backend, stream, stackGrants, () => backend.world().state.task.has(id) && task(id));
@@ -173,14 +175,14 @@ function confinedActions(backend: Backend, confinement: Confinement) {
 function endWithGrants(
   backend: Backend,
   stream: Duplex,
-  checkedGrants: Cluster["stackGrants"],
+  checkedGrants: readonly StackGrants[],
   checkAccess: () => unknown,
 ): void {
   if (stream.destroyed) return;
   let lastGrants = checkedGrants;
   const recheck = (): void => {
-    const { stackGrants } = clusterOf(backend.world().state);
-    if (stackGrants === lastGrants) return;
+    const stackGrants = listOf(backend.world().state, "stackGrants");
+    if (deepEqual(stackGrants, lastGrants)) return;
     lastGrants = stackGrants;
     try {
       checkAccess();

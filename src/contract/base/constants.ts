@@ -191,7 +191,7 @@ export const MAX_PROJECT_REMOTES = 8;
 /** Names the person behind a request to the socket, URL-encoded. It is shown in histories, and grants nothing. */
 export const PERSON_HEADER = "davit-person";
 
-/** What a stack records of its env files. The limits keep the cluster's record small. */
+/** What a stack records of its env files. The limits keep its record small. */
 export const RECORDED_ENV_LIMITS = { files: 20, variables: 500, nameChars: 100 } as const;
 
 /**

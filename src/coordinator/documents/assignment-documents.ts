@@ -13,12 +13,16 @@ import { routedVersionOf } from "#core/assignments/readiness-ports.ts";
 import { sentFileFields } from "#core/assignments/sent-files.ts";
 import { stoppingAssignment } from "#core/assignments/stopping-assignment.ts";
 import { versionChangeOf } from "#core/assignments/version-changes.ts";
+import { deepEqual } from "#core/base/canonical.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { usedConfigIds } from "#core/facts/services/used-configs.ts";
 import { isOnHoldFor } from "#core/facts/volumes/blocked-volumes.ts";
+import { findKeptHostname, replicaOf } from "#core/facts/volumes/hostnames.ts";
+import { knownFoldersOn } from "#core/facts/volumes/known-folders.ts";
 import { otherCopiesOf } from "#core/facts/volumes/other-copies.ts";
 import type { LoginsAssignment, Assignments, AssignmentSection } from "#core/model/assignments.ts";
-import type { Cluster, Node, ServiceVersion, Task } from "#core/model/records.ts";
+import type { KeptHostname } from "#core/model/lists.ts";
+import type { Node, ServiceVersion, Task } from "#core/model/records.ts";
 import { sentPartsOf } from "#core/model/volumes/sent-files.ts";
 import { findCluster, type State, versionKey } from "#core/model/world.ts";
 import type { Hasher } from "#ports/hasher.ts";
@@ -31,7 +35,7 @@ type CacheEntry = {
   readonly key: string;
   version: ServiceVersion | undefined;
   routedVersion: ServiceVersion | undefined;
-  readonly keptHostnames: unknown;
+  readonly keptHostname: KeptHostname | undefined;
   readonly volumeFacts: readonly unknown[];
   readonly section: Section;
 };
@@ -49,7 +53,7 @@ export type AssignmentDocumentsInput = {
 export class AssignmentDocuments {
   readonly #input: AssignmentDocumentsInput;
   readonly #cache = new WeakMap<Task, CacheEntry>();
-  readonly #nodeSections = new WeakMap<Node, { readonly cluster: Cluster | undefined; readonly section: Section }>();
+  readonly #nodeSections = new WeakMap<Node, { readonly facts: readonly unknown[]; readonly section: Section }>();
   #noLogins: Section | undefined;
   #indexes: { readonly revision: number; readonly value: AssignmentIndexes } | undefined;
 
@@ -71,26 +75,25 @@ export class AssignmentDocuments {
       "logins",
       state.registryLogin.size === 0 ? (this.#noLogins ??= this.#loginsSection(state)) : this.#loginsSection(state),
     );
-    const keptHostnames = findCluster(state)?.keptHostnames;
     for (const taskId of taskIds) {
       const task = state.task.get(taskId);
       if (task === undefined) continue;
-      const { key, section } = this.#taskEntry(committed, task, keptHostnames);
+      const { key, section } = this.#taskEntry(committed, task);
       sections.set(key, section);
     }
     return sections;
   }
 
   #nodeSection(state: State, node: Node): Section {
-    const cluster = findCluster(state);
+    const facts = [findCluster(state), ...knownFoldersOn(state, node)];
     const cached = this.#nodeSections.get(node);
-    if (cached !== undefined && cached.cluster === cluster) return cached.section;
+    if (cached !== undefined && deepEqual(cached.facts, facts)) return cached.section;
     const section = this.#toHashedSection(nodeAssignment(state, node));
-    this.#nodeSections.set(node, { cluster, section });
+    this.#nodeSections.set(node, { facts, section });
     return section;
   }
 
-  #taskEntry({ state, revision }: Committed, task: Task, keptHostnames: unknown): CacheEntry {
+  #taskEntry({ state, revision }: Committed, task: Task): CacheEntry {
     const cached = this.#cache.get(task);
     // This runs for all tasks of a node whenever one changes, and building a key takes longer than the lookup.
     const version = state.serviceVersion.get(cached?.version?.id ?? versionKey(task.serviceId, task.specVersion));
@@ -98,11 +101,15 @@ export class AssignmentDocuments {
     const routedVersion = isCurrent ? version : routedVersionOf(state, task);
     const volumeFacts =
       task.volumes.length === 0 ? NO_FACTS : task.volumes.flatMap((name) => volumeFactsOf(state, task, name));
+    const keptHostname =
+      state.keptHostname.size === 0
+        ? undefined
+        : findKeptHostname(state, version?.spec.name ?? "", replicaOf(state, task));
     if (
       cached !== undefined &&
       versionChangeOf(cached.version, version) === "none" &&
       versionChangeOf(cached.routedVersion, routedVersion) === "none" &&
-      cached.keptHostnames === keptHostnames &&
+      cached.keptHostname === keptHostname &&
       cached.volumeFacts.every((fact, index) => fact === volumeFacts[index])
     ) {
       // The next comparison is then one of identity.
@@ -113,7 +120,7 @@ export class AssignmentDocuments {
     if (this.#indexes?.revision !== revision) this.#indexes = { revision, value: assignmentIndexesOf(state) };
     const assignment = taskAssignment(state, task, this.#indexes.value);
     const section = this.#toHashedSection(task.desired === "running" ? assignment : stoppingAssignment(assignment));
-    const entry = { key: taskSectionKey(task.id), version, routedVersion, keptHostnames, volumeFacts, section };
+    const entry = { key: taskSectionKey(task.id), version, routedVersion, keptHostname, volumeFacts, section };
     this.#cache.set(task, entry);
     return entry;
   }

@@ -83,9 +83,11 @@ export class RoutesBuilder {
         case "cluster":
           this.#isDashboardDirty = true;
           this.#isMeshDirty = true;
-          this.#trackConfinement(state);
+          break;
+        case "dataRollback":
           this.#trackDataRollbacks(state);
           break;
+        case "stackGrants":
         case "userToken":
           this.#trackConfinement(state);
           break;
@@ -329,9 +331,9 @@ export class RoutesBuilder {
   }
 }
 
-function confinementKeyOf({ cluster, userToken }: State): string {
+function confinementKeyOf({ stackGrants, userToken }: State): string {
   const patterns = [...userToken.values()].flatMap(({ confined, stack, role }) => (confined ? [stack, role] : []));
-  return JSON.stringify([patterns, [...cluster.values()].map(({ stackGrants }) => stackGrants)]);
+  return JSON.stringify([patterns, [...stackGrants.values()]]);
 }
 
 function interruptedStacksOf(state: State): ReadonlySet<string | undefined> {

@@ -74,7 +74,11 @@ export class NotificationController extends Controller implements NotificationBa
   #lastSchedulerStatus: ControllerStatus | undefined;
 
   constructor(context: ControllerContext, input: NotificationControllerInput) {
-    super(context, { name: "notifications", wakeOn: ({ kind }) => kind === "cluster", retryMs: CHECK_INTERVAL_MS });
+    super(context, {
+      name: "notifications",
+      wakeOn: ({ kind }) => kind === "notificationChannel",
+      retryMs: CHECK_INTERVAL_MS,
+    });
     this.#input = input;
     const stored = input.settings.get(SETTING_NAME);
     this.#state = stored === undefined ? EMPTY_NOTIFICATION_STATE : (JSON.parse(stored) as NotificationState);

@@ -427,6 +427,8 @@ export class NodeTaskIndex {
           break;
         // Every node's assignments contain the cluster's limits on logs.
         case "cluster":
+        case "knownFolder":
+        case "keptHostname":
         case "registryLogin":
         case "issuerKey":
           for (const id of state.node.keys()) affectedNodes.add(asId(id));

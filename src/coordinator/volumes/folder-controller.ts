@@ -4,15 +4,9 @@
 import { folderUsesByNode, folderUsesOf } from "#core/assignments/folder-uses.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
-import { outcomeOf, unchanged } from "#core/commands/base/command.ts";
-import { clusterOf, putCluster } from "#core/facts/nodes/nodes.ts";
+import { outcomeOf } from "#core/commands/base/command.ts";
 import { pollIntervalMsOf } from "#core/facts/nodes/sites.ts";
-import {
-  findKnownFolder,
-  knownFoldersAfterLook,
-  knownFoldersOf,
-  withKnownFolders,
-} from "#core/facts/volumes/known-folders.ts";
+import { findKnownFolder, knownFoldersAfterLook, saveKnownFolders } from "#core/facts/volumes/known-folders.ts";
 import { nodeSupports } from "#core/model/features.ts";
 import type { Change, Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
@@ -72,9 +66,7 @@ export class FolderController extends Controller {
     await queue.commit((state) => {
       const current = state.node.get(node.id);
       const all = current && knownFoldersAfterLook(state, current, folderUsesByNode(state).get(node.id) ?? [], found);
-      if (all === undefined || all === knownFoldersOf(state) || all.length + knownFoldersOf(state).length === 0)
-        return unchanged(undefined);
-      return outcomeOf(undefined, [putCluster(withKnownFolders(clusterOf(state), all))]);
+      return outcomeOf(undefined, all === undefined ? [] : saveKnownFolders(state, all));
     });
   }
 }

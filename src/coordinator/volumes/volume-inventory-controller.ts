@@ -6,7 +6,6 @@
 
 import { reasonOf } from "#core/base/errors.ts";
 import type { IdSource, NodeId } from "#core/base/ids.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { pollIntervalMsOf } from "#core/facts/nodes/sites.ts";
 import type { Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
@@ -62,13 +61,8 @@ export class VolumeInventoryController extends Controller {
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { queue, clock, worldOf } = this.context;
-    // The first two fields list the nodes and hosts that have not reported their volumes since a coordinator restore.
-    const { nodesUnreportedSinceRestore, unreportedHosts, removedVolumesWithData } = clusterOf(queue.state);
-    if (
-      queue.state.volume.size === 0 &&
-      (nodesUnreportedSinceRestore ?? unreportedHosts ?? removedVolumesWithData) === undefined
-    )
-      return CHECK_INTERVAL_MS;
+    const { volume, restoreWait, unreportedHost, removedVolume } = queue.state;
+    if ([volume, restoreWait, unreportedHost, removedVolume].every(({ size }) => size === 0)) return CHECK_INTERVAL_MS;
     const { presence } = worldOf(queue.state);
     for (const id of this.#cachedInventories.keys())
       if (presence.get(id) !== "ready") this.#cachedInventories.delete(id);

@@ -1,9 +1,11 @@
-// Says for each field of the cluster's record what a confined token sees of it, and whether its commands may change it.
-// A field without a row does not compile. Pure.
+// Says for each field of the cluster's record, and for each of its lists, what a confined token sees of it and whether
+// its commands may change it. One without a row does not compile. Pure.
 
 import { deepEqual } from "../base/canonical.ts";
+import { LIST_KINDS, type ListEntries, type ListKind, listOf } from "../model/lists.ts";
 import type { Cluster } from "../model/records.ts";
 import { matchesStack, patternsOverlap } from "../model/services/stack-name.ts";
+import type { State } from "../model/world.ts";
 import type { TextFilter } from "./hidden-texts.ts";
 
 type Verdict<Value> = {
@@ -24,43 +26,58 @@ const VERDICTS: { readonly [Field in keyof Cluster]-?: Verdict<NonNullable<Clust
   createdAtMs: READ_ONLY,
   addressPool: READ_ONLY,
   logRetention: READ_ONLY,
-  nodesUnreportedSinceRestore: READ_ONLY,
-  limits: { show: entriesThatApply },
-  stackGrants: { show: entriesThatApply },
-  namedConfigs: { show: ownEntries, isWritable: true },
-  stackProjects: { show: ownEntries, isWritable: true },
-  folderPins: { show: ownPins, isWritable: true },
-  imageVolumePins: { show: ownPins, isWritable: true },
   restore: { show: ownHolds, isWritable: true },
-  unreportedHosts: WRITE_ONLY,
-  possiblyUsedVolumeIds: WRITE_ONLY,
-  formerNames: WRITE_ONLY,
-  knownFolders: WRITE_ONLY,
-  formerMounts: WRITE_ONLY,
-  deletedVolumeNames: WRITE_ONLY,
-  removedVolumesWithData: WRITE_ONLY,
-  stagingLeftovers: WRITE_ONLY,
-  unfinishedMoves: WRITE_ONLY,
   backup: ADMINS_ONLY,
   rebuild: ADMINS_ONLY,
   origin: ADMINS_ONLY,
-  dataRollbacks: ADMINS_ONLY,
-  keptHostnames: ADMINS_ONLY,
   encryption: ADMINS_ONLY,
   meshPort: ADMINS_ONLY,
   ipv6: ADMINS_ONLY,
   trustedProxies: ADMINS_ONLY,
-  functionRuntimes: ADMINS_ONLY,
-  edgeFunctionRuntimes: ADMINS_ONLY,
   clock: ADMINS_ONLY,
-  deadInBackupNodeIds: ADMINS_ONLY,
-  notificationChannels: ADMINS_ONLY,
   dashboard: ADMINS_ONLY,
-  invitations: ADMINS_ONLY,
   lostStandby: ADMINS_ONLY,
   acceptsMissingWitness: ADMINS_ONLY,
 };
 const FIELDS = Object.keys(VERDICTS) as readonly (keyof Cluster)[];
+
+const LIST_VERDICTS: { readonly [Kind in ListKind]: Verdict<readonly ListEntries[Kind][]> } = {
+  restoreWait: { show: (waits) => waits.map(({ nodeNames }) => ({ nodeNames, deadNodeIds: [] })) },
+  limitSetting: { show: entriesThatApply },
+  stackGrants: { show: entriesThatApply },
+  namedConfig: { show: ownEntries, isWritable: true },
+  stackProject: { show: ownEntries, isWritable: true },
+  folderPin: { show: ownPins, isWritable: true },
+  imageVolumePin: { show: ownPins, isWritable: true },
+  unreportedHost: WRITE_ONLY,
+  possiblyUsedVolume: WRITE_ONLY,
+  formerName: WRITE_ONLY,
+  knownFolder: WRITE_ONLY,
+  formerMounts: WRITE_ONLY,
+  deletedVolume: WRITE_ONLY,
+  removedVolume: WRITE_ONLY,
+  stagingLeftover: WRITE_ONLY,
+  unfinishedMove: WRITE_ONLY,
+  dataRollback: ADMINS_ONLY,
+  keptHostname: ADMINS_ONLY,
+  functionRuntimes: ADMINS_ONLY,
+  notificationChannel: ADMINS_ONLY,
+  invitation: ADMINS_ONLY,
+};
+
+/** As in STACKS_OF_RECORD. */
+export const STACKS_OF_LISTS = Object.fromEntries(
+  LIST_KINDS.map((kind) => [kind, LIST_VERDICTS[kind].isWritable === true ? "shared" : "none"]),
+) as Readonly<Record<ListKind, "shared" | "none">>;
+
+export function visibleEntries<Kind extends ListKind>(
+  state: State,
+  kind: Kind,
+  pattern: string,
+  hide: TextFilter,
+): readonly ListEntries[Kind][] {
+  return LIST_VERDICTS[kind].show?.(listOf(state, kind), pattern, hide) ?? [];
+}
 
 export function visibleCluster(cluster: Cluster, pattern: string, hide: TextFilter): Cluster {
   const entries = FIELDS.map((field) => [

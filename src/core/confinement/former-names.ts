@@ -4,9 +4,10 @@
 
 import type { Command } from "../commands/base/command.ts";
 import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
-import { clusterAfter } from "../facts/nodes/nodes.ts";
 import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
-import type { Change, FormerName } from "../model/records.ts";
+import { stateAfter } from "../model/draft-state.ts";
+import { type FormerName, listOf, putEntry, replaceList } from "../model/lists.ts";
+import type { Change } from "../model/records.ts";
 import { matchesStack } from "../model/services/stack-name.ts";
 import type { State } from "../model/world.ts";
 
@@ -21,10 +22,9 @@ export function recordFormerNames<Result>(command: Command<Result>): Command<Res
       .flatMap((change) => removedNameOf(state, change) ?? [])
       .filter((former) => fitsOtherStack(state, former));
     if (removed.length === 0) return outcome;
-    const cluster = clusterAfter(state, outcome.changes);
-    const byKey = new Map([...(cluster.formerNames ?? []), ...removed].map((one) => [`${one.kind} ${one.name}`, one]));
-    const record = { ...cluster, formerNames: [...byKey.values()].slice(-MAX_FORMER_NAMES) };
-    return { ...outcome, changes: [...outcome.changes, { op: "put", kind: "cluster", record }] };
+    const after = stateAfter(state, [...outcome.changes, ...removed.map((one) => putEntry("formerName", one))]);
+    const names = listOf(after, "formerName").slice(-MAX_FORMER_NAMES);
+    return { ...outcome, changes: [...outcome.changes, ...replaceList(state, "formerName", names)] };
   };
 }
 

@@ -7,8 +7,9 @@ import { DavitError } from "../base/errors.ts";
 import { hideInLegacyPhrases, legacyNameLists, type PhraseReader } from "../facts/services/legacy-texts.ts";
 import { fitsOneStack } from "../grants/stack-scope.ts";
 import { isGranted } from "../model/access/grants.ts";
+import { listOf } from "../model/lists.ts";
 import { matchesStack, patternsOverlap } from "../model/services/stack-name.ts";
-import { findCluster, type State } from "../model/world.ts";
+import type { State } from "../model/world.ts";
 
 /** Rewrites every string value in a JSON value. */
 export type TextFilter = <Value>(value: Value) => Value;
@@ -89,9 +90,7 @@ export const withAdminNotes: TextFilter = filterOf((text) => {
 });
 
 function grantsOfPattern(state: State, pattern: string): readonly string[] {
-  return (findCluster(state)?.stackGrants ?? []).flatMap(({ stack, grants }) =>
-    patternsOverlap(pattern, stack) ? grants : [],
-  );
+  return listOf(state, "stackGrants").flatMap(({ stack, grants }) => (patternsOverlap(pattern, stack) ? grants : []));
 }
 
 function nodeAddresses(state: State): readonly string[] {

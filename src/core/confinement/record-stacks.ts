@@ -2,8 +2,10 @@
 // records of those stacks. This file also adds the stack to each event when the event is committed, because the event's
 // subject may be deleted later. Pure.
 
+import { isListKind } from "../model/lists.ts";
 import type { Change, EventDraft, RecordKind, RecordKinds } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
+import { STACKS_OF_LISTS } from "./cluster-fields.ts";
 import { withForeignNames } from "./foreign-names.ts";
 
 /** Looks up the owners of related records in the first of `states` that has them. Undefined means no stack. */
@@ -47,8 +49,9 @@ export const STACKS_OF_RECORD: { readonly [Kind in RecordKind]: StacksOf<RecordK
   network: ofItself,
   secret: ofItself,
   image: ofItself,
-  // cluster-fields.ts has a verdict for each field.
+  // cluster-fields.ts has a verdict for each field and each list.
   cluster: "shared",
+  ...STACKS_OF_LISTS,
   // The keys of these two are digests of their contents.
   configFile: "shared",
   secretValue: "shared",
@@ -75,7 +78,9 @@ export function withStacks(
   events: readonly EventDraft[],
 ): readonly EventDraft[] {
   const written = new Map(
-    changes.flatMap((change) => (change.op === "put" ? [[change.record.id, change.record]] : [])),
+    changes.flatMap((change) =>
+      change.op === "put" && !isListKind(change.kind) ? [[change.record.id, change.record]] : [],
+    ),
   );
   const stackOfRecord = (id: string): string | undefined => {
     const record =

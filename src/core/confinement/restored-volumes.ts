@@ -4,8 +4,9 @@
 import { DavitError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
 import { fitsOneStack } from "../grants/stack-scope.ts";
+import { listOf, restoreWaitOf } from "../model/lists.ts";
 import type { Change } from "../model/records.ts";
-import { findCluster, type State } from "../model/world.ts";
+import type { State } from "../model/world.ts";
 
 /** Whether the change leads to data being read, replaced or deleted, or removes the record that says what data is meant. */
 export function affectsVolumeData(change: Change): boolean {
@@ -16,7 +17,7 @@ export function affectsVolumeData(change: Change): boolean {
 
 /** Throws `conflict` while a restored coordinator waits for nodes. */
 export function checkVolumeOwnersAreKnown(state: State): void {
-  const nodes = findCluster(state)?.nodesUnreportedSinceRestore;
+  const nodes = restoreWaitOf(state)?.nodeNames;
   if (nodes === undefined) return;
   throw new DavitError(
     "conflict",
@@ -31,9 +32,8 @@ export function checkVolumeOwnersAreKnown(state: State): void {
  */
 export function checkNodesHaveReported(state: State, volume: string, nodeIds: readonly NodeId[]): void {
   if (fitsOneStack(volume)) return;
-  const cluster = findCluster(state);
   const names = nodeIds.flatMap((id) => state.node.get(id)?.name ?? []);
-  const host = cluster?.unreportedHosts?.find(({ name }) => names.includes(name));
+  const host = listOf(state, "unreportedHost").find(({ name }) => names.includes(name));
   if (host === undefined) return;
   throw new DavitError(
     "conflict",

@@ -6,13 +6,14 @@ import { retainedSecretsOf } from "../facts/access/retained-secrets.ts";
 import { currentVersion } from "../facts/services/current-version.ts";
 import { grantsOf } from "../grants/stack-scope.ts";
 import { isGranted } from "../model/access/grants.ts";
+import { LIST_KINDS, listOf, recordsOf } from "../model/lists.ts";
 import type { Certificate } from "../model/network/certificate.ts";
 import { certificateName } from "../model/network/ingress.ts";
 import type { Node, NodeStatus, RecordKind, RecordKinds } from "../model/records.ts";
 import { matchesStack } from "../model/services/stack-name.ts";
 import type { VolumeBackup } from "../model/volumes/volume-backup.ts";
 import { emptyState, type MutableState, RECORD_KINDS, type State } from "../model/world.ts";
-import { visibleCluster } from "./cluster-fields.ts";
+import { visibleCluster, visibleEntries } from "./cluster-fields.ts";
 import { type TextFilter, textFilter } from "./hidden-texts.ts";
 import { STACKS_OF_RECORD } from "./record-stacks.ts";
 
@@ -33,11 +34,10 @@ export function visibleState(state: State, pattern: string): State {
     "cluster",
     [...state.cluster.values()].map((cluster) => visibleCluster(cluster, pattern, hide)),
   );
+  for (const kind of LIST_KINDS) add(kind, recordsOf(kind, visibleEntries(state, kind, pattern, hide)).values());
   add(
     "configFile",
-    [...visible.cluster.values()]
-      .flatMap(({ namedConfigs = [] }) => namedConfigs)
-      .flatMap(({ file }) => state.configFile.get(file) ?? []),
+    listOf(visible, "namedConfig").flatMap(({ file }) => state.configFile.get(file) ?? []),
   );
   // These only show that the values exist.
   add(

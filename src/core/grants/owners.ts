@@ -1,8 +1,9 @@
 // Finds who has a name, as one stack sees it. Specifications refer to objects by name, and a name outlives its object:
 // in data on a node, in tasks that a restore knows nothing of, and in the coordinator's backups. Pure.
 
+import { listOf } from "../model/lists.ts";
 import { namedConfigsOf } from "../model/services/named-config.ts";
-import { findCluster, type State } from "../model/world.ts";
+import type { State } from "../model/world.ts";
 import { reservedForOthers } from "./reserved-after-restore.ts";
 
 export type NamedKind = "service" | "volume" | "network" | "secret";
@@ -25,12 +26,11 @@ type Entry = readonly [name: string, stack: string | undefined];
 
 /** Returns the table for one kind of object. Its first matching row gives the owner. */
 export function ownerTable(state: State, stack: string, kind: OwnedKind): (name: string) => Owner {
-  const cluster = findCluster(state);
   const records = new Map(recordEntries(state, kind));
   const leftData = new Map(kind === "volume" ? leftDataEntries(state) : []);
   const lost = kind === "config" ? [] : reservedForOthers(state, stack).names[kind];
   const former = new Set(
-    cluster?.formerNames?.flatMap((one) => (one.kind === kind && one.stack !== stack ? one.name : [])),
+    listOf(state, "formerName").flatMap((one) => (one.kind === kind && one.stack !== stack ? one.name : [])),
   );
   return (name) => {
     if (records.has(name)) return records.get(name) === stack ? "stack" : "other";
@@ -60,7 +60,7 @@ function recordEntries(state: State, kind: OwnedKind): readonly Entry[] {
 
 function leftDataEntries(state: State): readonly Entry[] {
   const entries = [
-    ...(findCluster(state)?.removedVolumesWithData ?? []),
+    ...listOf(state, "removedVolume"),
     ...[...state.volumeDeletion.values()].map(({ id, ...deletion }) => ({ ...deletion, name: id })),
   ].map(entryOf);
   return [...entries.map(([name, stack]): Entry => [withoutReplicaNumber(name), stack]), ...entries];

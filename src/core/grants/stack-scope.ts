@@ -4,11 +4,12 @@
 // stack's own objects, unless an admin has given the stack a grant (a permission) for another object. Pure.
 
 import { itemsMissingAfterRestore } from "../facts/cluster/missing-items.ts";
+import { listOf } from "../model/lists.ts";
 import { namedConfigsOf } from "../model/services/named-config.ts";
 import { withoutOneOffSuffix } from "../model/services/one-off-name.ts";
 import { matchesStack } from "../model/services/stack-name.ts";
 import { PASSWORD_SECRET } from "../model/volumes/volume-backup.ts";
-import { findCluster, type State } from "../model/world.ts";
+import type { State } from "../model/world.ts";
 import { ImageScope } from "./image-scope.ts";
 import { isOthers, type OwnedKind, type Owner, ownerTable } from "./owners.ts";
 import { PortScope } from "./port-scope.ts";
@@ -65,7 +66,7 @@ export class StackScope {
 
   /** Whether a removed volume of this name, or of one of its replicas, has left driver settings on a node. */
   hasLeftoverDriver(name: string): boolean {
-    return (findCluster(this.#state)?.removedVolumesWithData ?? []).some(
+    return listOf(this.#state, "removedVolume").some(
       (left) => left.hasDriverSettings === true && [left.name, left.name.replace(/\.\d+$/, "")].includes(name),
     );
   }
@@ -83,9 +84,7 @@ export function fitsOneStack(name: string): boolean {
 }
 
 export function grantsOf(state: State, stack: string): readonly string[] {
-  return (findCluster(state)?.stackGrants ?? []).flatMap((entry) =>
-    matchesStack(entry.stack, stack) ? entry.grants : [],
-  );
+  return listOf(state, "stackGrants").flatMap((entry) => (matchesStack(entry.stack, stack) ? entry.grants : []));
 }
 
 /** Returns the names and patterns of the stacks that have an object or a token, or that a restore has found missing. */

@@ -4,18 +4,15 @@
 // records have an `index`. The index increases with each change of the record and serves as the ETag. Pure.
 
 import type { TaskFailureCause, TaskState } from "#contract/base/constants.ts";
-import type { StackInputs, StackProject, VersionSource } from "#contract/services/service-spec.ts";
+import type { VersionSource } from "#contract/services/service-spec.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "../base/ids.ts";
-import type { StackGrants } from "./access/grants.ts";
-import type { LimitSetting } from "./access/limits.ts";
 import type { RegistryLogin } from "./access/registry-login.ts";
 import type { Secret, SecretValue } from "./access/secret.ts";
 import type { ClusterBackup, ClusterOrigin } from "./cluster/cluster-backup.ts";
-import type { DataRollback } from "./cluster/data-rollback.ts";
-import type { NotificationChannel } from "./cluster/notification-channel.ts";
 import type { Rebuild } from "./cluster/rebuild.ts";
 import type { RestoreRecord } from "./cluster/restore.ts";
 import type { Deployment, Leaving } from "./deployment.ts";
+import type { ListRecords } from "./lists.ts";
 import type { AcmeAccount, CertificateAuthority, Certificate } from "./network/certificate.ts";
 import type { IngressSpec, TrustedProxies } from "./network/ingress.ts";
 import type { MeshEndpoint } from "./network/mesh-endpoint.ts";
@@ -23,12 +20,10 @@ import type { PublishedPort } from "./network/published-port.ts";
 import type { JumpHost, RemovedNode, VolumeDeletion } from "./nodes/host-leftovers.ts";
 import type { LogRetention } from "./nodes/log-retention.ts";
 import type { NodeConditions } from "./nodes/node-conditions.ts";
-import type { NodeInvitation } from "./nodes/node-invitation.ts";
 import type { StoredImage } from "./services/image.ts";
 import type { JobRun, JobState } from "./services/job.ts";
-import type { BindMount, ImageVolumes, ConfigFile, VolumeMount } from "./services/mounts.ts";
+import type { ImageVolumes, ConfigFile } from "./services/mounts.ts";
 import type { Move } from "./services/move.ts";
-import type { NamedConfig } from "./services/named-config.ts";
 import type { Rollout, RolloutState, RolloutRequest } from "./services/rollout.ts";
 import type {
   Labels,
@@ -39,19 +34,12 @@ import type {
   ServiceSpec,
   VolumeSpec,
 } from "./services/service-spec.ts";
-import type { DataObstacle, KnownFolder } from "./volumes/known-folder.ts";
+import type { DataObstacle } from "./volumes/known-folder.ts";
 import type { VolumeEdit } from "./volumes/sent-files.ts";
-import type { StagingLeftover } from "./volumes/staging-volume.ts";
 import type { VolumeBackup } from "./volumes/volume-backup.ts";
-import type {
-  FolderPin,
-  ImageVolumePin,
-  RemovedVolumeWithData,
-  UnreportedHost,
-  VolumePin,
-} from "./volumes/volume-pin.ts";
+import type { VolumePin } from "./volumes/volume-pin.ts";
 import type { VolumeReplica } from "./volumes/volume-replica.ts";
-import type { UnfinishedMove, VolumeTransfer } from "./volumes/volume-transfer.ts";
+import type { VolumeTransfer } from "./volumes/volume-transfer.ts";
 
 export type Cluster = {
   readonly id: ClusterId;
@@ -71,32 +59,11 @@ export type Cluster = {
   readonly trustedProxies?: TrustedProxies;
   /** The limits on the logs of removed containers (default: DEFAULT_LOG_RETENTION). */
   readonly logRetention?: LogRetention;
-  /** The limits of stacks and tokens that an admin has changed. */
-  readonly limits?: readonly LimitSetting[];
-  /** The versions of the serverless function runtime that the nodes reported at the last check, sorted. */
-  readonly functionRuntimes?: readonly string[];
-  /** The same for the edge nodes, which `functionRuntimes` leaves out. */
-  readonly edgeFunctionRuntimes?: readonly string[];
   /**
    * The wall clock and boot clock of the coordinator's machine. Recorded at the first clock check after a boot, and
    * after each jump of the wall clock.
    */
   readonly clock?: { readonly bootId: string; readonly wallMs: WallMs; readonly bootMs: number };
-  /**
-   * The names of the nodes that have not reported their volumes since the coordinator was restored. Absent once all
-   * have reported.
-   */
-  readonly nodesUnreportedSinceRestore?: readonly string[];
-  /**
-   * Set together with `nodesUnreportedSinceRestore`: the nodes that the backup lists as dead. These nodes may have
-   * returned since with newer data, so the coordinator waits for them until a user confirms them dead again.
-   */
-  readonly deadInBackupNodeIds?: readonly NodeId[];
-  /**
-   * The hosts that may have volumes without a record. After a restore, these are dead nodes and hosts that the backup
-   * lacks. A host that joins with the volumes of another cluster is listed too.
-   */
-  readonly unreportedHosts?: readonly UnreportedHost[];
   /** Present from a restore of the coordinator until the user dismisses its warnings. */
   readonly restore?: RestoreRecord;
   /** Present while the whole cluster is backed up. */
@@ -104,54 +71,12 @@ export type Cluster = {
   /** Present from `davit init --from` until all data is back, or until the user dismisses its warnings. */
   readonly rebuild?: Rebuild;
   readonly origin?: ClusterOrigin;
-  readonly dataRollbacks?: readonly DataRollback[];
-  /** The unused volumes of stacks whose lost changes the user has dismissed. A lost version may have written to them. */
-  readonly possiblyUsedVolumeIds?: readonly VolumeId[];
-  /** The names of removed objects that other, confined stacks cannot take without a grant. */
-  readonly formerNames?: readonly FormerName[];
-  /** The volumes that were removed while their data stayed on the nodes. */
-  readonly removedVolumesWithData?: readonly RemovedVolumeWithData[];
-  /** Where services write to folders of their hosts, oldest first. Written by the control loop. */
-  readonly folderPins?: readonly FolderPin[];
-  /** The same for the volumes that images declare. */
-  readonly imageVolumePins?: readonly ImageVolumePin[];
-  /** The host folders that tasks must find again, oldest first. */
-  readonly knownFolders?: readonly KnownFolder[];
-  /** Where the services of removed stacks have had their data, until those stacks are deployed again. */
-  readonly formerMounts?: readonly FormerMounts[];
-  /** The names of the volumes that commands have removed, newest last. Their backups are no danger to a new volume. */
-  readonly deletedVolumeNames?: readonly string[];
-  /** The host names that replicas with data keep, oldest first. Written by the control loop. */
-  readonly keptHostnames?: readonly KeptHostname[];
-  /** Staging volumes (temporary volumes that receive copied data) that still have to be deleted. */
-  readonly stagingLeftovers?: readonly StagingLeftover[];
-  readonly unfinishedMoves?: readonly UnfinishedMove[];
-  /** Sorted by name. */
-  readonly notificationChannels?: readonly NotificationChannel[];
   /** Present while the ingress serves the dashboard. */
   readonly dashboard?: DashboardSettings;
-  /** What an admin allows confined tokens to use in each stack. Sorted by stack. */
-  readonly stackGrants?: readonly StackGrants[];
-  /** The projects that stacks were deployed from. The entry of a removed stack stays until the next deployment. */
-  readonly stackProjects?: readonly {
-    readonly stack: string;
-    readonly project: StackProject;
-    readonly inputs?: StackInputs;
-  }[];
-  /** The configs that are stored under a name, sorted by name. Read this list with `namedConfigsOf`. */
-  readonly namedConfigs?: readonly NamedConfig[];
-  /** The invitations of edge nodes. Expired ones stay until the list changes again. */
-  readonly invitations?: readonly NodeInvitation[];
   /** Present from the removal of a failed standby until there is a new one, or a user accepts that there is none. */
   readonly lostStandby?: LostStandby;
   /** Set if a user accepts that two nodes have no witness. It ends when a node joins the main site. */
   readonly acceptsMissingWitness?: true;
-};
-
-export type FormerMounts = {
-  readonly stack: string;
-  readonly service: string;
-  readonly mounts: readonly (VolumeMount | BindMount)[];
 };
 
 export type LostStandby = {
@@ -161,13 +86,6 @@ export type LostStandby = {
   readonly witnessId?: NodeId;
   /** Set if `nodeId` has replaced the standby's host, and so the user has agreed that it becomes the standby. */
   readonly isReplaced?: true;
-};
-
-/** `stack` was the object's owner. It is absent for a shared object. */
-export type FormerName = {
-  readonly kind: "volume" | "secret" | "network";
-  readonly name: string;
-  readonly stack?: string;
 };
 
 export const DEFAULT_MESH_PORT = 51_820;
@@ -457,9 +375,6 @@ export type FrontQuestion = { readonly id: string; readonly addresses: readonly 
 
 /** `status` is 0 if there was no answer. `isLasting`: it has been 500 for as long as an update allows. */
 export type FrontAnswer = { readonly address: string; readonly status: number; readonly isLasting?: true };
-
-/** `replica` is a number or, for a global service, the name of a node. */
-export type KeptHostname = { readonly service: string; readonly replica: string; readonly hostname: string };
 
 export const TASK_HISTORY_LIMIT = 5;
 
@@ -790,7 +705,7 @@ export type UserToken = {
   readonly stack?: string;
   /**
    * Set for a confined token: one that sees and changes only the stacks that match `stack`, and has no access to the
-   * hosts. Anything else needs a grant, which is an admin's permission for a stack (`Cluster.stackGrants`).
+   * hosts. Anything else needs a grant, which is an admin's permission for a stack (`StackGrants`).
    */
   readonly confined?: true;
   readonly createdAtMs: WallMs;
@@ -816,7 +731,7 @@ export type IssuerKey = {
 export type ClusterKey = { readonly id: string; readonly publicKey: string; readonly encryptedPrivateKey: string };
 
 /** Maps the name of each record kind, as used in changes and in the store, to its type. */
-export type RecordKinds = {
+export type RecordKinds = ListRecords & {
   readonly cluster: Cluster;
   readonly service: Service;
   readonly serviceVersion: ServiceVersion;

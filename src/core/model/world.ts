@@ -4,6 +4,7 @@
 
 import type { NodeId, VolumeId } from "../base/ids.ts";
 import { assertNever } from "../base/invariant.ts";
+import { LIST_KINDS, type ListKind } from "./lists.ts";
 import type { Change, Cluster, RecordKind, RecordKinds, Volume } from "./records.ts";
 
 /** All records by kind, then by id. */
@@ -81,6 +82,7 @@ export type World = {
 /** Creates a state without records. */
 export function emptyState(): MutableState {
   return {
+    ...(Object.fromEntries(LIST_KINDS.map((kind) => [kind, new Map()])) as Pick<MutableState, ListKind>),
     cluster: new Map(),
     service: new Map(),
     serviceVersion: new Map(),

@@ -10,8 +10,9 @@ import { specOf } from "../facts/services/current-version.ts";
 import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
 import { hasOtherDataOn, OTHER_DATA_REASON } from "../facts/volumes/volume-replicas.ts";
 import { mountsVolume } from "../facts/volumes/volume-users.ts";
+import { listOf } from "../model/lists.ts";
 import type { Node, Volume } from "../model/records.ts";
-import { copyState, findCluster, versionKey, type World } from "../model/world.ts";
+import { copyState, versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "./cluster-usage.ts";
 import { explainPlacement, place, unavailabilityOf } from "./place.ts";
 import { placementRequest } from "./placement-request.ts";
@@ -139,6 +140,6 @@ export function partnerProblem(world: World, volumes: readonly Volume[], to: Nod
 
 /** After a restore of the coordinator, a node that returns may have an old copy of which davit does not know yet. */
 function unlistedReason({ state }: World, node: string): string | undefined {
-  const isUnlisted = findCluster(state)?.unreportedHosts?.some(({ name }) => name === node) === true;
+  const isUnlisted = listOf(state, "unreportedHost").some(({ name }) => name === node);
   return isUnlisted ? "davit has not listed its volumes yet" : undefined;
 }

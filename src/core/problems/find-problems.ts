@@ -15,6 +15,7 @@ import { isActiveToken } from "../commands/access/tokens.ts";
 import type { RegistryLogin } from "../model/access/registry-login.ts";
 import type { Cluster, UserToken } from "../model/records.ts";
 import type { JobRun } from "../model/services/job.ts";
+import type { UnreportedHost } from "../model/volumes/volume-pin.ts";
 import type { ErrorsByRoute } from "../usage/route-errors.ts";
 import type { AgeMsOf } from "../volumes/data-advice.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
@@ -47,6 +48,7 @@ export type ClusterViews = CoordinatorFacts & {
   readonly pushShortfallBytes?: number;
   readonly standby?: StandbyView | undefined;
   readonly cluster?: Cluster | undefined;
+  readonly unreportedHosts?: readonly UnreportedHost[];
   readonly tokens: readonly UserToken[];
   readonly registryLogins?: readonly RegistryLogin[];
   readonly stackGrants?: readonly StackGrantsView[];
@@ -89,7 +91,8 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...storageProblems(views.storage, views.pushShortfallBytes),
     ...(views.standby === undefined ? [] : standbyProblems(views.standby, views.storage.hostName, views)),
     ...restoreProblems(
-      views.cluster ?? {},
+      views.cluster?.restore,
+      views.unreportedHosts ?? [],
       views.storage.hostName,
       views.serviceRecords.map(({ service }) => service.id),
       views.tokens.filter((token) => isActiveToken(token, nowMs)),

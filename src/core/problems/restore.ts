@@ -8,6 +8,7 @@ import type { MissingItem, RestoreRecord } from "../model/cluster/restore.ts";
 import { functionStackName } from "../model/functions/function.ts";
 import type { Cluster, UserToken } from "../model/records.ts";
 import { shortReference } from "../model/services/image.ts";
+import type { UnreportedHost } from "../model/volumes/volume-pin.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
 /** Limits the names in a message, so that it stays readable in a cluster with many jobs. */
@@ -22,7 +23,8 @@ export type MissingGroup = {
 };
 
 export function restoreProblems(
-  { restore, unreportedHosts = [] }: Pick<Cluster, "restore" | "unreportedHosts">,
+  restore: Cluster["restore"],
+  unreportedHosts: readonly UnreportedHost[],
   hostName: string,
   serviceIds: readonly string[],
   validTokens: readonly UserToken[],

@@ -1,13 +1,12 @@
 // Blocks all volumes after the coordinator is restored from a backup, because any volume may have moved since the
-// backup. No new task may use a volume until the nodes in `nodesUnreportedSinceRestore` have reported their data.
-// `unreportedHosts` lists the hosts that joined after the backup was made. This file also cancels the volume operations
+// backup. No new task may use a volume until the nodes in `restoreWait` have reported their data.
+// `unreportedHost` lists the hosts that joined after the backup was made. This file also cancels the volume operations
 // that were in progress at the time of the backup, and pauses the removal of old snapshots. Pure.
 
 import { withoutBrackets } from "../base/ip-address.ts";
-import { clusterOf } from "../facts/nodes/nodes.ts";
 import { mainSiteNodes } from "../facts/nodes/sites.ts";
-import { unfinishedMovesOf } from "../facts/volumes/staging-volumes.ts";
 import { mayHaveDataOf } from "../facts/volumes/volume-users.ts";
+import { putEntry, replaceList } from "../model/lists.ts";
 import type { MeshNode } from "../model/network/routes.ts";
 import type { Change } from "../model/records.ts";
 import type { VolumeBackup } from "../model/volumes/volume-backup.ts";
@@ -25,24 +24,18 @@ export function blockVolumesUntilReported(backup: State, reports: NodeReports, a
     .flatMap((section) => (section.kind === "mesh" ? section.nodes : []))
     .filter(({ nodeId }) => !state.node.has(nodeId))
     .map((node) => hostJoinedAfterBackup(state, node));
-  const nodesUnreportedSinceRestore = nodes.map(({ name }) => name).sort();
-  const deadInBackupNodeIds = nodes.flatMap(({ id, confirmedDeadAtMs }) => (confirmedDeadAtMs === undefined ? [] : id));
+  const nodeNames = nodes.map(({ name }) => name).sort();
+  const deadNodeIds = nodes.flatMap(({ id, confirmedDeadAtMs }) => (confirmedDeadAtMs === undefined ? [] : id));
   // The source of a move may have been lost together with the coordinator, so the data that has arrived must stay.
   const moves = [...state.volumeTransfer.values()].flatMap(({ id, volumeIds, from, to }) =>
     from === undefined ? [] : [{ id, volumeIds, to }],
   );
-  // A rollback of data that was running then must not replace the data of today.
-  const { dataRollbacks: _rollbacks, ...stored } = clusterOf(state);
-  const cluster = {
-    ...stored,
-    ...(moves.length > 0 && { unfinishedMoves: [...unfinishedMovesOf(state), ...moves] }),
-  };
   const changes: Change[] = [
-    {
-      op: "put",
-      kind: "cluster",
-      record: { ...cluster, nodesUnreportedSinceRestore, deadInBackupNodeIds, unreportedHosts },
-    },
+    putEntry("restoreWait", { nodeNames, deadNodeIds }),
+    ...replaceList(state, "unreportedHost", unreportedHosts),
+    ...moves.map((move) => putEntry("unfinishedMove", move)),
+    // A rollback of data that was running then must not replace the data of today.
+    ...replaceList(state, "dataRollback", []),
   ];
   for (const id of state.volumeTransfer.keys()) changes.push({ op: "delete", kind: "volumeTransfer", id });
   for (const { stagedAtMs, stagedHistories: _histories, ...record } of state.volumeReplica.values())

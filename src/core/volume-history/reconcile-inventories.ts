@@ -12,7 +12,8 @@ import { clusterOf, nodeName, putCluster } from "../facts/nodes/nodes.ts";
 import { hasRecordedData, tracksDataHistory } from "../facts/volumes/blocked-volumes.ts";
 import { primaryNodeOf } from "../facts/volumes/volume-replicas.ts";
 import { nodeSupports } from "../model/features.ts";
-import type { Cluster, Node, Volume } from "../model/records.ts";
+import { listOf, replaceList, restoreWaitOf } from "../model/lists.ts";
+import type { Node, Volume } from "../model/records.ts";
 import type { UnreportedHost } from "../model/volumes/volume-pin.ts";
 import type { VolumeReplica } from "../model/volumes/volume-replica.ts";
 import type { State } from "../model/world.ts";
@@ -35,48 +36,40 @@ export function reconcileInventories(
   { nowMs, newId }: Pick<CommandContext, "nowMs" | "newId">,
 ): CommandOutcome<void> {
   const changeSet = new ChangeSet();
-  const {
-    nodesUnreportedSinceRestore,
-    deadInBackupNodeIds = [],
-    unreportedHosts = [],
-    removedVolumesWithData: _kept,
-    ...cluster
-  } = clusterOf(state);
-  const saveCluster = (record: Cluster): void => {
-    if (!deepEqual(record, clusterOf(state))) changeSet.addChange(putCluster(record));
-  };
+  const [cluster, wait, unreportedHosts] = [clusterOf(state), restoreWaitOf(state), listOf(state, "unreportedHost")];
   const nodes = [...state.node.values()];
   const nodesWithoutInventory = nodes.filter(({ id }) => !inventories.has(id));
-  const isAfterRestore = nodesUnreportedSinceRestore !== undefined;
-  const stillAwaited = nodesWithoutInventory.filter((node) => blocksAllVolumes(node, deadInBackupNodeIds));
+  const isAfterRestore = wait !== undefined;
+  const stillAwaited = nodesWithoutInventory.filter((node) => blocksAllVolumes(node, wait?.deadNodeIds ?? []));
   const nodesWithInventory = nodes.filter(({ id }) => inventories.has(id));
   const silentHosts = unreportedHosts.filter((host) => !nodesWithInventory.some((node) => isSameHost(node, host)));
   if (isAfterRestore && stillAwaited.length > 0) {
     const earlyContext = { state, inventories, changeSet, nowMs, newId, unreportedHosts: [] };
     recordEarlyAnswers(earlyContext, nodesWithInventory);
     recordNewerBackups(earlyContext, nodesWithInventory);
-    // A join waits until its host has left `unreportedHosts`, and must not wait for the other nodes too.
-    saveCluster({
-      ...clusterOf(state),
-      unreportedHosts: silentHosts,
-      nodesUnreportedSinceRestore: stillAwaited.map(({ name }) => name).sort(),
-    });
+    // A join waits until its host has left that list, and must not wait for the other nodes too.
+    changeSet.addChanges(replaceList(state, "unreportedHost", silentHosts));
+    const nodeNames = stillAwaited.map(({ name }) => name).sort();
+    changeSet.addChanges(replaceList(state, "restoreWait", [{ ...wait, nodeNames }]));
     return changeSet.finish(undefined);
   }
   const stillUnreported: readonly UnreportedHost[] = [
     ...silentHosts,
     ...(isAfterRestore ? nodesWithoutInventory.map(unreportedHostOf) : []),
   ];
-  const removedVolumesWithData = remainingRemovedVolumesWithData(state, inventories);
   const reused = reusedVolumesOf(state, inventories, isAfterRestore, silentHosts.length < unreportedHosts.length);
   const { restore } = cluster;
   const holds = disownReusedVolumes(state, reused, changeSet);
-  saveCluster({
+  const next = {
     ...cluster,
     ...(isAfterRestore ? withStackChanges(state, inventories, restore, holds) : withHolds(restore, holds)),
-    ...(removedVolumesWithData.length === 0 ? {} : { removedVolumesWithData }),
-    ...(stillUnreported.length === 0 ? {} : { unreportedHosts: stillUnreported }),
-  });
+  };
+  if (!deepEqual(next, cluster)) changeSet.addChange(putCluster(next));
+  changeSet.addChanges([
+    ...replaceList(state, "restoreWait", []),
+    ...replaceList(state, "removedVolume", remainingRemovedVolumesWithData(state, inventories)),
+    ...replaceList(state, "unreportedHost", stillUnreported),
+  ]);
   if (isAfterRestore) changeSet.addChanges(stopOutdatedTasks(state, inventories, restore, nowMs));
   const newlyReportedNodes = nodesWithInventory.filter(
     (node) => isAfterRestore || unreportedHosts.some((host) => isSameHost(node, host)),

@@ -8,7 +8,7 @@ import { nodesUsingVolume, nodesWith, pinOf } from "../facts/volumes/copies.ts";
 import { mountedTogether, mountsVolume } from "../facts/volumes/volume-users.ts";
 import type { MissingService, RestoreRecord } from "../model/cluster/restore.ts";
 import type { Change, Cluster, Service, Volume } from "../model/records.ts";
-import { findCluster, type State } from "../model/world.ts";
+import type { State } from "../model/world.ts";
 import { copiesOf, type Inventories } from "../volumes/inventory.ts";
 
 type LastMounts = { readonly service: Service; readonly lastNames: readonly string[] };
@@ -150,7 +150,7 @@ function findUnknownVolumes(state: State, inventories: Inventories): readonly Un
     ...[...state.volume.values()].flatMap(({ name, isUnclaimed, isReconstructed }) =>
       (isUnclaimed ?? isReconstructed) === true ? [] : name,
     ),
-    ...(findCluster(state)?.removedVolumesWithData ?? []).map(({ name }) => name),
+    ...state.removedVolume.keys(),
   ]);
   const stacks = [...state.service.values()].flatMap(({ stack }) => stack ?? []).sort((a, b) => b.length - a.length);
   return [...inventories.values()]

@@ -6,9 +6,9 @@ import { expect } from "vitest";
 import type { DavitClient } from "#client/types.ts";
 import type { StackSpec } from "#contract/services/service-spec.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { specOf } from "#core/facts/services/current-version.ts";
 import { secretUses } from "#core/model/access/secret.ts";
+import { listOf } from "#core/model/lists.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { copyState, RECORD_KINDS, type State } from "#core/model/world.ts";
 import { restore } from "#test/core/restore/restored-world.ts";
@@ -163,7 +163,7 @@ export class RandomRun {
 
   #isGranted(state: State, stack: string): boolean {
     const grant = `${this.object.kind}=${this.object.name}`;
-    return (clusterOf(state).stackGrants ?? []).some((entry) => entry.stack === stack && entry.grants.includes(grant));
+    return listOf(state, "stackGrants").some((entry) => entry.stack === stack && entry.grants.includes(grant));
   }
 
   /** Describes what the services that a token has written reach without a grant. */
@@ -196,9 +196,7 @@ export class RandomRun {
   }
 
   #inheritedData(before: State): readonly string[] {
-    const left = (clusterOf(before).removedVolumesWithData ?? []).filter(({ stack }) =>
-      this.#clients.has(stack as Caller),
-    );
+    const left = listOf(before, "removedVolume").filter(({ stack }) => this.#clients.has(stack as Caller));
     return [...this.state.volume.values()]
       .filter(({ id, external }) => !external && !before.volume.has(id))
       .filter(({ name, stack }) => left.some((data) => data.name === name && data.stack !== stack))
@@ -223,7 +221,7 @@ function foreignRecords(state: State, own: string): string {
   ];
   return JSON.stringify([
     records.filter(({ stack }) => stack !== own),
-    clusterOf(state).stackGrants,
+    listOf(state, "stackGrants"),
     [...state.node.values()],
   ]);
 }

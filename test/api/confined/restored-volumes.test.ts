@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { setList } from "#test/set-list.ts";
 import { deploy, refusal } from "../serving.ts";
 import { setUp, stack, WITH_DATA } from "./set-up.ts";
 
@@ -13,7 +14,7 @@ test("while a restored coordinator waits for a node, a confined token sees the h
   backend.run(60_000);
   const { state } = backend.model;
   const cluster = clusterOf(state);
-  state.cluster.set(cluster.id, { ...cluster, nodesUnreportedSinceRestore: ["n9"] });
+  setList(state, "restoreWait", [{ nodeNames: ["n9"], deadNodeIds: [] }]);
   await deploy(ci, stack({ environment: { A: "1" } }));
   const ref = "ci_data";
   expect((await ci("GET /v1/volumes/{ref}", { ref })).hold?.reason).toContain("n9 may have newer data");

@@ -5,12 +5,12 @@ import addFormats from "ajv-formats";
 import { Ajv2020, type ValidateFunction } from "ajv/dist/2020.js";
 import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { composeStack, on } from "#test/fakes/backed-up-cluster.ts";
 import { startReceiver } from "#test/fakes/http-receiver.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";
 import { configOf, digestOf } from "#test/images/archives.ts";
+import { setList } from "#test/set-list.ts";
 import { addRebuild, populateCluster, ownCertificate } from "../populate-cluster.ts";
 import { serve, type Serving } from "../serving.ts";
 
@@ -322,11 +322,10 @@ describe("the published OpenAPI document", () => {
     const { backend, client } = serving;
     backend.model.node("n3");
     addRebuild(serving);
-    const unreportedHosts = [{ name: "n9", host: "10.0.0.9" }];
+    setList(backend.model.state, "unreportedHost", [{ name: "n9", host: "10.0.0.9" }]);
     for (const [id, cluster] of backend.model.state.cluster)
       backend.model.state.cluster.set(id, {
         ...cluster,
-        unreportedHosts,
         restore: { missing: [], uncheckedServices: [], uncheckedNodes: [] },
       });
     backend.model.state.certificate.set("auto.example.com", {
@@ -348,9 +347,8 @@ describe("the published OpenAPI document", () => {
     const { volume, volumeReplica } = backend.model.state;
     for (const { id } of volume.values())
       volumeReplica.set(id, { id, volumeIds: [id], nodeId: asId("n3"), snapshotAtMs: 1_000 });
-    const cluster = clusterOf(backend.model.state);
     const knownFolders = [{ nodeId: asId<"node">("n2"), nodeName: "n2", path: "/srv/db", directory: "first" }];
-    backend.model.state.cluster.set(cluster.id, { ...cluster, knownFolders });
+    setList(backend.model.state, "knownFolder", knownFolders);
     const seen = new Set<string>();
     for (const call of everyCall(startReceiver().url)) {
       const [method, path] = call;

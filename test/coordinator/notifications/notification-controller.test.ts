@@ -8,6 +8,7 @@ import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { NotificationController } from "#coordinator/notifications/notification-controller.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { listOf } from "#core/model/lists.ts";
 import type { Message } from "#core/notifications/message.ts";
 import type { SendFailure } from "#core/notifications/outbox.ts";
 import { channelProblems } from "#core/problems/channels.ts";
@@ -16,6 +17,7 @@ import { createSystemRandom } from "#system/random.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { WorldModel } from "#test/fakes/world-model.ts";
+import { setList } from "#test/set-list.ts";
 import { diskLow, inMaintenance, jobFailed, meshDown, nodeDown, serviceDown } from "./problem-examples.ts";
 
 const MINUTE = 60;
@@ -52,8 +54,7 @@ class Notifier {
       encryptedAddress: "",
       createdAtMs: 0,
     }));
-    const cluster = clusterOf(this.model.state);
-    this.model.state.cluster.set(cluster.id, { ...cluster, notificationChannels });
+    setList(this.model.state, "notificationChannel", notificationChannels);
   }
 
   start(): NotificationController {
@@ -448,7 +449,7 @@ describe("channels that fail", () => {
   test("many test messages to a channel do not push a problem's notification out of the message history", async () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(MINUTE, jobFailed("dump"));
-    const [channel = expect.fail("no channel")] = clusterOf(notifier.model.state).notificationChannels ?? [];
+    const [channel = expect.fail("no channel")] = listOf(notifier.model.state, "notificationChannel");
     for (let count = 0; count < 60; count++) await notifier.controller.test(channel);
     expect(notifier.controller.messages().map(({ kind }) => kind)).toEqual(["test", "problem"]);
   });

@@ -128,7 +128,7 @@ test.each([
     state.node.clear();
     for (const node of nodes) {
       state.node.set(node.id, node);
-      await cluster.run((current) => ({ ...unchanged(undefined), changes: [awaitVolumesOf(current, node)] }));
+      await cluster.run((current) => ({ ...unchanged(undefined), changes: awaitVolumesOf(current, node) }));
     }
     cluster.shop.deploy();
     expect([await cluster.write("c"), cluster.view().oldOn]).toEqual([["a", "b", "c"], ["n1"]]);
@@ -144,7 +144,7 @@ test("a stack that was deployed before its hosts were taken over waits for their
   cluster.disk("n1").entries.delete("data");
   const node = state.node.get("n2") ?? expect.fail("no node");
   cluster.setReady("n2", false);
-  await cluster.run((current) => ({ ...unchanged(undefined), changes: [awaitVolumesOf(current, node)] }));
+  await cluster.run((current) => ({ ...unchanged(undefined), changes: awaitVolumesOf(current, node) }));
   await expect(cluster.write("lost")).rejects.toThrow("its data may be on n2, whose volumes davit has not listed yet");
   cluster.setReady("n2", true);
   await cluster.wait();
@@ -164,7 +164,7 @@ test.each([
     cluster.disk("n3").put("data", ["old"], { "davit.cluster": "earlier" });
     if (hasHistory) await cluster.disk("n3").store.assignRole({ volume: "data", assignment: { role: "primary" } });
     if (!hasStarted) cluster.disk("n1").put("data", ["a"]);
-    applyChanges(state, [awaitVolumesOf(state, node)]);
+    applyChanges(state, awaitVolumesOf(state, node));
     await cluster.wait();
     expect(cluster.view().hold?.reason).toBe("the copies on n1 and n3 may each have writes that the other lacks");
     expect(problemsOf(cluster).join()).toContain("volume_on_hold");
@@ -180,7 +180,7 @@ test("a volume without data waits for the user's choice if a joining host has da
   const { state } = cluster.shop.world;
   for (const kind of ["task", "taskStatus", "volumePin"] as const) state[kind].clear();
   cluster.disk("n2").put("data", ["old"], { "davit.cluster": "earlier" });
-  applyChanges(state, [awaitVolumesOf(state, state.node.get("n2") ?? expect.fail("no node"))]);
+  applyChanges(state, awaitVolumesOf(state, state.node.get("n2") ?? expect.fail("no node")));
   await cluster.wait();
   await expect(cluster.write("lost")).rejects.toThrow("n2 has data under this name that has no history");
   await cluster.use("data", "n2");
@@ -195,7 +195,7 @@ test("a volume that a joining host brings is on hold while another node has not 
   cluster.setReady("n2", false);
   await cluster.wait(RENEWAL_TURN_MS);
   const node = state.node.get("n1") ?? expect.fail("no node");
-  await cluster.run((current) => ({ ...unchanged(undefined), changes: [awaitVolumesOf(current, node)] }));
+  await cluster.run((current) => ({ ...unchanged(undefined), changes: awaitVolumesOf(current, node) }));
   expect(cluster.view("found").hold?.reason).toBe("newer data may be on n2");
   cluster.setReady("n2", true);
   await cluster.wait();

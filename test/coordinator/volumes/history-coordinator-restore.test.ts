@@ -14,6 +14,7 @@ import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { applyChanges, copyState, type MutableState } from "#core/model/world.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
+import { setList } from "#test/set-list.ts";
 import { simHasher } from "#test/sim/fakes/trust.ts";
 import { LAST_BACKUP_FILE } from "#workers/agent/volumes/base/last-backup.ts";
 import { HistoryCluster } from "./history-cluster.ts";
@@ -225,11 +226,7 @@ test("after a coordinator restore, idle volumes wait for the user to choose thei
   cluster.setReady("n2", false);
   await cluster.restore(backup);
   const { state } = cluster.shop.world;
-  const record = clusterOf(state);
-  state.cluster.set(record.id, {
-    ...record,
-    unreportedHosts: [{ name: "n9", host: "10.0.0.99", hasJoinedAfterBackup: true }],
-  });
+  setList(state, "unreportedHost", [{ name: "n9", host: "10.0.0.99", hasJoinedAfterBackup: true }]);
   cluster.setReady("n2", true);
   await cluster.wait();
   await expect(cluster.write("lost")).rejects.toThrow("newer data may be on n9");
@@ -246,10 +243,7 @@ async function deployBeforeHostRejoins(): Promise<HistoryCluster> {
   const { state } = cluster.shop.world;
   const record = clusterOf(state);
   cluster.disk("n3").put("data", ["a"], { "davit.cluster": record.id });
-  state.cluster.set(record.id, {
-    ...record,
-    unreportedHosts: [{ name: "n3", host: "10.0.0.99", hasJoinedAfterBackup: true }],
-  });
+  setList(state, "unreportedHost", [{ name: "n3", host: "10.0.0.99", hasJoinedAfterBackup: true }]);
   cluster.shop.deploy();
   await expect(cluster.write("lost")).rejects.toThrow("its data may be on n3");
   return cluster;

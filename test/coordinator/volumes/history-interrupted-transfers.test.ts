@@ -7,7 +7,6 @@ import { restoreVolume } from "#core/commands/backups/volume-backups.ts";
 import { beginCutover } from "#core/commands/volumes/transfer-stages.ts";
 import { importVolume, moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { ownedStagingNames } from "#core/facts/volumes/staging-volumes.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
@@ -118,7 +117,7 @@ test("when a volume move ends while its source and target nodes are both down, t
   await cluster.wait();
   const [kept = ""] = cluster.disk("n2").entries.keys();
   expect([cluster.disk("n2").writesOf(kept), cluster.view(kept).replaced?.volume]).toEqual([["a", "b"], "data"]);
-  expect(clusterOf(state).unfinishedMoves).toBeUndefined();
+  expect(state.unfinishedMove.size).toBe(0);
 });
 
 test("a move whose source node was removed during the copy does not stop the services", () => {

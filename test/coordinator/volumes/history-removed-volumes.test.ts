@@ -6,7 +6,6 @@ import { asId } from "#core/base/ids.ts";
 import { removeService, scaleService } from "#core/commands/services/services.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { abandonVolumeData, removeVolume } from "#core/commands/volumes/volumes.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { RENEWAL_TURN_MS, started } from "./history-steps.ts";
@@ -43,7 +42,7 @@ test("a service starts on the node with its kept data, even if it gets its first
   await cluster.wait(3 * RENEWAL_TURN_MS);
   await cluster.run(scaleService({ ref: "shop_db", replicas: 1 }));
   expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
-  expect(clusterOf(cluster.shop.world.state).removedVolumesWithData).toBeUndefined();
+  expect(cluster.shop.world.state.removedVolume.size).toBe(0);
 });
 
 test("a volume that is deployed again after `volume rm --keep-data` does not start with an outdated copy of its data", async () => {

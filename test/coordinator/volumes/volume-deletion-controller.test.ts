@@ -8,6 +8,7 @@ import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
 import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { listOf } from "#core/model/lists.ts";
 import { nextLineage } from "#core/model/volumes/data-history.ts";
 import type { StoredVolume } from "#core/protocol/volume-store-calls.ts";
 import { deleteVolume } from "#ssh/host-data/host-volumes.ts";
@@ -300,7 +301,7 @@ test.each([
   controller.start();
   await clock.advance(5 * MINUTE_MS);
   controller.stop();
-  expect([tries, world.state.volumeDeletion.size, clusterOf(world.state).removedVolumesWithData]).toEqual(
-    isChanged ? [1, 0, [{ name: "logs", stack: "shop", nodeIds: [dataNode] }]] : [2, 0, undefined],
+  expect([tries, world.state.volumeDeletion.size, listOf(world.state, "removedVolume")]).toEqual(
+    isChanged ? [1, 0, [{ name: "logs", stack: "shop", nodeIds: [dataNode] }]] : [2, 0, []],
   );
 });

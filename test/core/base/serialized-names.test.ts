@@ -7,7 +7,7 @@ import type { RecordKind } from "#core/model/records.ts";
 import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
 import type { Frame } from "#core/protocol/frames.ts";
 import { STATE_REPORT_NAMES } from "#core/protocol/wire-names.ts";
-import { parseRecord, serializeRecord } from "#workers/store/stored-names.ts";
+import { fromOldNames, toOldNames } from "#migrations/0017_names.ts";
 
 test("translating field names for serialization also renames fields in nested objects and list items, and preserves unknown fields and field order", () => {
   type Order = { total: number; items?: { price: number }[]; buyer?: { name: string } | null };
@@ -97,9 +97,9 @@ test.each<[RecordKind, object, object]>([
     { failedAttempts: 1, lastError: 2, replacesWithEmptyVolume: 3, undoFromVolume: 4 },
     { failedTries: 1, failure: 2, isEmpty: 3, sourceVolume: 4 },
   ],
-])("a record of the kind %s keeps its field names in the database", (kind, record, stored) => {
-  expect(parseRecord(kind, JSON.stringify(stored))).toEqual(record);
-  expect(JSON.parse(serializeRecord(kind, record as never))).toEqual(stored);
+])("a record of the kind %s converts from and to the field names of schema 16", (kind, record, stored) => {
+  expect(fromOldNames(kind, stored as never)).toEqual(record);
+  expect(toOldNames(kind, record as never)).toEqual(stored);
 });
 
 test("an agent's report of its stored state keeps its field names on the wire", () => {

@@ -5,14 +5,15 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { checkForeignBackups } from "#core/backups/ownership.ts";
 import { asId } from "#core/base/ids.ts";
-import { type CommandContext, unchanged } from "#core/commands/base/command.ts";
+import { type CommandContext, outcomeOf } from "#core/commands/base/command.ts";
 import { confine } from "#core/confinement/confine.ts";
 import { textFilter } from "#core/confinement/hidden-texts.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { serviceRule } from "#core/grants/spec-rules.ts";
 import { StackScope } from "#core/grants/stack-scope.ts";
 import { GRANT_KINDS } from "#core/model/access/grants.ts";
-import type { Cluster } from "#core/model/records.ts";
+import { putEntry } from "#core/model/lists.ts";
+import type { Change } from "#core/model/records.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";
 import { initialState } from "#test/fakes/world-model.ts";
 
@@ -85,11 +86,13 @@ test.each([
 
 test("a confined token's command may change the cluster's lists about stacks, but not its settings", () => {
   const state = initialState();
-  const changing = (fields: Partial<Cluster>) => () =>
-    confine({ token: "ci", pattern: "ci" }, () => ({
-      ...unchanged(undefined),
-      changes: [{ op: "put", kind: "cluster", record: { ...clusterOf(state), ...fields } }],
-    }))(state, {} as CommandContext);
-  expect(changing({ namedConfigs: [] })).not.toThrow();
-  expect(changing({ stackGrants: [{ stack: "ci", grants: ["privileged"] }] })).toThrow("changes something outside");
+  const changing = (change: Change) => () =>
+    confine({ token: "ci", pattern: "ci" }, () => outcomeOf(undefined, [change]))(state, {} as CommandContext);
+  expect(changing(putEntry("deletedVolume", "ci_data"))).not.toThrow();
+  expect(changing(putEntry("stackGrants", { stack: "ci", grants: ["privileged"] }))).toThrow(
+    "changes something outside",
+  );
+  expect(changing({ op: "put", kind: "cluster", record: { ...clusterOf(state), ipv6: false } })).toThrow(
+    "changes something outside",
+  );
 });

@@ -16,6 +16,7 @@ import { commandContext } from "#test/fakes/command-context.ts";
 import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { template, type WorldModel } from "#test/fakes/world-model.ts";
+import { setList } from "#test/set-list.ts";
 import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
 import { clusterOf, reportsOf, restored, runningIds, startedWith } from "./restored-world.ts";
 
@@ -447,7 +448,7 @@ test("adding a host that joined again after the backup names the removal that mu
   const { state, nowMs } = clusterOf(1);
   const node = state.node.get("n1") ?? expect.fail("no node");
   const unreportedHosts = [{ name: "n1", host: node.address.host, hasJoinedAfterBackup: true }] as const;
-  for (const cluster of state.cluster.values()) state.cluster.set(cluster.id, { ...cluster, unreportedHosts });
+  setList(state, "unreportedHost", unreportedHosts);
   const command = addNode(node, { volumeExistsByName: new Map(), hasVolumesOfOtherCluster: false });
   expect(() => command(state, commandContext(nowMs))).toThrow(
     expect.objectContaining({ hint: expect.stringContaining("davit node rm --force n1") }),

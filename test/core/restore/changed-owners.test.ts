@@ -11,10 +11,11 @@ import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { StackScope } from "#core/grants/stack-scope.ts";
 import type { RoutesSection } from "#core/model/network/routes.ts";
 import type { NetworkSpec, PortSpec, StackSpec } from "#core/model/services/service-spec.ts";
-import { applyChanges, copyState } from "#core/model/world.ts";
+import { copyState } from "#core/model/world.ts";
 import { createHasher } from "#system/hasher.ts";
 import { networkOf, serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { template, type WorldModel } from "#test/fakes/world-model.ts";
+import { setList } from "#test/set-list.ts";
 import { apply, clusterOf as modelOf, lacking, reportsOf, restore, runningIds } from "./restored-world.ts";
 
 const TOKEN = { token: "ci", pattern: "shop" };
@@ -24,8 +25,7 @@ function withConfinedShop(): WorldModel {
   const world = modelOf(2);
   world.state.userToken.set("ci", { id: "ci", stack: "shop", role: "deployer", confined: true } as never);
   const grants = ["network=edge", "host=*.apps.test", "port=80-8009", "volume=shop_data", "secret=shop_key"];
-  const record = { ...clusterOf(world.state), stackGrants: [{ stack: "shop", grants }] };
-  applyChanges(world.state, [{ op: "put", kind: "cluster", record }]);
+  setList(world.state, "stackGrants", [{ stack: "shop", grants }]);
   return world;
 }
 

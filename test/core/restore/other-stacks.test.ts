@@ -13,6 +13,7 @@ import { applyChanges, copyState } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { networkOf, serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import type { WorldModel } from "#test/fakes/world-model.ts";
+import { setList } from "#test/set-list.ts";
 import { Zone } from "#workers/agent/network/dns/zone.ts";
 import { apply, clusterOf as modelOf, publishing, restore, runningIds } from "./restored-world.ts";
 
@@ -20,7 +21,7 @@ function withConfinedShop() {
   const world = modelOf(2);
   world.state.userToken.set("ci", { id: "ci", stack: "shop", role: "deployer", confined: true } as never);
   const grants = ["network=common", "network=blog_default", "volume=common", "host=*.apps.test"];
-  world.state.cluster.set("cluster", { ...clusterOf(world.state), stackGrants: [{ stack: "shop", grants }] });
+  setList(world.state, "stackGrants", [{ stack: "shop", grants }]);
   return world;
 }
 

@@ -15,6 +15,7 @@ import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, copyState, type State } from "#core/model/world.ts";
 import { networkOf, serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB, template, UNTIL_DONE, type WorldModel } from "#test/fakes/world-model.ts";
+import { setList } from "#test/set-list.ts";
 import {
   apply,
   clusterOf as modelOf,
@@ -395,7 +396,7 @@ describe("confined tokens after a restore", () => {
     (kind) => {
       const now = withConfinedShop();
       const stackGrants = [{ stack: "shop", grants: ["host=*.apps.test", "port=8000-8009"] }];
-      applyChanges(now.state, [{ op: "put", kind: "cluster", record: { ...clusterOf(now.state), stackGrants } }]);
+      setList(now.state, "stackGrants", stackGrants);
       const idle = serviceOf("blog", "web", { replicas: 0 });
       if (kind === "outdated") deploy(now, idle);
       const backup = copyState(now.state);

@@ -5,6 +5,7 @@ import { asId, type NodeId } from "#core/base/ids.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { imageReferencesToKeep } from "#core/commands/images/images.ts";
 import { clusterOf as clusterRecordOf } from "#core/facts/nodes/nodes.ts";
+import { listOf } from "#core/model/lists.ts";
 import type { RoutesSection } from "#core/model/network/routes.ts";
 import type { NodeStateReport } from "#core/model/node-state-report.ts";
 import { pushOf } from "#core/model/services/image.ts";
@@ -141,7 +142,13 @@ export function publishing(
 }
 
 export function problemsOf({ state }: WorldModel): ReturnType<typeof restoreProblems> {
-  return restoreProblems(clusterRecordOf(state), "n1", [...state.service.keys()], [...state.userToken.values()]);
+  return restoreProblems(
+    clusterRecordOf(state).restore,
+    listOf(state, "unreportedHost"),
+    "n1",
+    [...state.service.keys()],
+    [...state.userToken.values()],
+  );
 }
 
 export function lacking(world: WorldModel): readonly string[] {

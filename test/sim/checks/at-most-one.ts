@@ -166,9 +166,7 @@ export class OldWriterCheck extends BaseObserver {
   override commitSubmitted({ queue }: RunningCoordinator, { changes }: Commit): void {
     for (const { id } of this.#cluster.nodes)
       if (changes.some((change) => change.kind === "node" && removesNode(change, id))) this.#givenUp.add(id);
-    this.#wasRestored ||= [...queue.state.cluster.values()].some(
-      ({ nodesUnreportedSinceRestore }) => nodesUnreportedSinceRestore !== undefined,
-    );
+    this.#wasRestored ||= queue.state.restoreWait.size > 0;
   }
 
   override containerStarted(host: Host, { name, request }: SimContainer): void {

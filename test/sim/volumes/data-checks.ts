@@ -242,11 +242,8 @@ export class DataChecks extends BaseObserver {
 
   /** Whether a restored coordinator still waits for nodes, and none has told it of the volume's data yet. */
   #isUnknownAfterRestore(name: string): boolean {
-    const { cluster, volume, volumePin } = this.#cluster.state;
-    const isWaiting = [...cluster.values()].some(
-      ({ nodesUnreportedSinceRestore }) => nodesUnreportedSinceRestore !== undefined,
-    );
-    return isWaiting && ![...volume.values()].some((one) => one.name === name && volumePin.has(one.id));
+    const { restoreWait, volume, volumePin } = this.#cluster.state;
+    return restoreWait.size > 0 && ![...volume.values()].some((one) => one.name === name && volumePin.has(one.id));
   }
 
   /** Deletes a volume's files as `rm -rf` in its container would. If it regrows quickly, its backups may push out older ones. */

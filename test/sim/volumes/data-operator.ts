@@ -238,10 +238,7 @@ export class DataOperator extends CommandRunner {
   #giveUp(state: State, host: Host): void {
     const { checks } = this.#input;
     checks.hostGivenUp(host);
-    if (
-      [...state.cluster.values()].some(({ nodesUnreportedSinceRestore }) => nodesUnreportedSinceRestore !== undefined)
-    )
-      checks.coordinatorRestored();
+    if (state.restoreWait.size > 0) checks.coordinatorRestored();
   }
 
   /** The host keeps its data and never returns. At least two nodes stay. */

@@ -5,7 +5,6 @@ import type * as contract from "#contract/access/grants.ts";
 import { changeGrants } from "#core/commands/access/grants.ts";
 import { isActiveToken } from "#core/commands/access/tokens.ts";
 import { grantWarnings } from "#core/confinement/grant-warnings.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { missingGrantsOf } from "#core/grants/missing-grants.ts";
 import { matchesStack, patternsOverlap } from "#core/model/services/stack-name.ts";
 import type { State } from "#core/model/world.ts";
@@ -40,7 +39,7 @@ export function grantViews(state: State, nowMs: number, visiblePattern = "*"): r
   const confinedStacks = [...state.serviceVersion.values()]
     .flatMap(({ spec }) => spec.stack ?? [])
     .filter((stack) => patterns.some((pattern) => matchesStack(pattern, stack)));
-  const granted = (clusterOf(state).stackGrants ?? []).map(({ stack }) => stack);
+  const granted = state.stackGrants.keys();
   return [...new Set([...granted, ...confinedStacks])]
     .filter((stack) => patternsOverlap(visiblePattern, stack))
     .toSorted()
@@ -49,6 +48,6 @@ export function grantViews(state: State, nowMs: number, visiblePattern = "*"): r
 }
 
 function grantView(state: State, stack: string): contract.StackGrantsView {
-  const grants = clusterOf(state).stackGrants?.find((entry) => entry.stack === stack)?.grants ?? [];
+  const grants = state.stackGrants.get(stack)?.entry.grants ?? [];
   return { stack, grants, missing: missingGrantsOf(state, stack) };
 }

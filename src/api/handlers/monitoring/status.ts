@@ -11,6 +11,7 @@ import { currentVersion } from "#core/facts/services/current-version.ts";
 import { failedTaskOfRollback } from "#core/facts/services/failed-update.ts";
 import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
 import { addDataHostCommand } from "#core/facts/volumes/add-again.ts";
+import { listOf } from "#core/model/lists.ts";
 import { matchesStack } from "#core/model/services/stack-name.ts";
 import { findCluster, versionKey } from "#core/model/world.ts";
 import { causingNodeOf } from "#core/problems/causing-node.ts";
@@ -112,6 +113,7 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     pushShortfallBytes: pushShortfallBytes(world.state, deps.backend.storageStatus(), deps.backend.nowMs()),
     standby: deps.backend.standby?.view(),
     cluster: findCluster(world.state),
+    unreportedHosts: listOf(world.state, "unreportedHost"),
     tokens: [...world.state.userToken.values()],
     registryLogins: [...world.state.registryLogin.values()],
     stackGrants: visibleGrantViews(deps),

@@ -5,7 +5,6 @@ import type { EarlierBackupsView } from "#contract/volumes/backups.ts";
 import { clusterBackupOf, savedVolumeOf } from "#core/backups/cluster/entries.ts";
 import { backupRecordOf, isSameSnapshot } from "#core/backups/volume-backups.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { BackupSource, Snapshot } from "#core/model/volumes/volume-backup.ts";
 import { answerWithin } from "../../backend/answer-within.ts";
@@ -66,12 +65,12 @@ export async function findEarlierClusterBackups(
   if (backup === undefined || volumes.length === 0) return [];
   const listing = backend.clusterBackups.newestSnapshots().catch(() => undefined);
   const newest = await answerWithin(options.clock, LISTING_TIMEOUT_MS, listing, undefined);
-  const { deletedVolumeNames = [] } = clusterOf(backend.world().state);
+  const { deletedVolume } = backend.world().state;
   return volumes.flatMap((volume) => {
     const { id } = newest?.get(volume) ?? {};
     if (id === undefined) return [];
     const message = `the volume ${volume} is new, but ${backup.repository} has a backup of it. A deployment does not restore that`;
-    const needsConsent = !deletedVolumeNames.includes(volume);
+    const needsConsent = !deletedVolume.has(volume);
     const hint = `to get that data, deploy${needsConsent ? " with --yes" : ""}, and then run davit volume restore ${volume} --snapshot ${id}`;
     return { volume, result: "found", needsConsent, message, hint } as const;
   });

@@ -37,9 +37,10 @@ import {
   servicesMounting,
   servicesWithOldTasksUsing,
 } from "#core/facts/volumes/volume-users.ts";
+import { listOf } from "#core/model/lists.ts";
 import type { PendingDataDeletion } from "#core/model/nodes/host-leftovers.ts";
 import type { Node, Service, Volume } from "#core/model/records.ts";
-import { findCluster, type State, type World } from "#core/model/world.ts";
+import type { State, World } from "#core/model/world.ts";
 import { upgradeWaitReason } from "#core/protocol/volume-operations.ts";
 import { configurationGroupOf } from "#core/volumes/configuration-groups.ts";
 import { otherVolumesToSwitch, sameMomentOf } from "#core/volumes/volume-groups.ts";
@@ -64,7 +65,7 @@ export function volumeViews(state: State): readonly VolumeView[] {
 
 /** Names the removed volumes whose data was left on the node. */
 export function keptVolumesOn({ state }: World, { id }: Node): readonly string[] | undefined {
-  const volumes = findCluster(state)?.removedVolumesWithData?.filter(({ nodeIds }) => nodeIds.includes(id)) ?? [];
+  const volumes = listOf(state, "removedVolume").filter(({ nodeIds }) => nodeIds.includes(id));
   return volumes.length === 0 ? undefined : volumes.map(({ name }) => name);
 }
 
@@ -360,7 +361,7 @@ export function volumeDeletionViews(world: World): readonly VolumeDeletionView[]
  * means that the data is incomplete.
  */
 function leftoverStagingVolumeViews({ state, presence }: World): readonly VolumeDeletionView[] {
-  return (clusterOf(state).stagingLeftovers ?? []).flatMap(({ nodeId, name, sinceMs, failure }) => {
+  return listOf(state, "stagingLeftover").flatMap(({ nodeId, name, sinceMs, failure }) => {
     const isDown = presence.get(nodeId) !== "ready";
     const message = isDown ? NODE_DOWN_REASON : failure;
     if (message === undefined || !state.node.has(nodeId)) return [];
@@ -392,6 +393,5 @@ function cancelDeletionHint(state: State, data: string, nodeId: NodeId): string 
 }
 
 function mayHaveUnknownServices(state: State, { id, isUnclaimed }: Volume): boolean {
-  const { restore, possiblyUsedVolumeIds = [] } = clusterOf(state);
-  return isUnclaimed === true || restore !== undefined || possiblyUsedVolumeIds.includes(id);
+  return isUnclaimed === true || clusterOf(state).restore !== undefined || state.possiblyUsedVolume.has(id);
 }

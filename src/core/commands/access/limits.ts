@@ -5,7 +5,7 @@
 import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
 import { hasConfinedWriter } from "../../facts/access/confined-stacks.ts";
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
+import { clusterOf } from "../../facts/nodes/nodes.ts";
 import {
   type MeasuredState,
   measureStacks,
@@ -25,6 +25,7 @@ import {
   type LimitValues,
 } from "../../model/access/limits.ts";
 import { stateAfter } from "../../model/draft-state.ts";
+import { listOf, replaceList } from "../../model/lists.ts";
 import type { Change } from "../../model/records.ts";
 import type { StackSpec } from "../../model/services/service-spec.ts";
 import { isStackPattern, matchesStack, STACK_NAME_RULE } from "../../model/services/stack-name.ts";
@@ -32,9 +33,8 @@ import type { State } from "../../model/world.ts";
 import { type Command, eventOf, outcomeOf, unchanged } from "../base/command.ts";
 import { MAX_REPLICAS } from "../checks/check-spec.ts";
 
-export function limitSettingsOf({ cluster }: Pick<State, "cluster">): readonly LimitSetting[] {
-  const [record] = cluster.values();
-  return record?.limits ?? [];
+export function limitSettingsOf(state: Pick<State, "limitSetting">): readonly LimitSetting[] {
+  return listOf(state, "limitSetting");
 }
 
 /** Measures a stack, or all stacks of a pattern together. Without `scope`, measures what belongs to no stack. */
@@ -113,7 +113,7 @@ function stacksThatMayGrow(change: Change): readonly (string | undefined)[] {
   if (change.op !== "put") return [];
   const { kind, record } = change;
   if (kind === "serviceVersion") return [record.spec.stack];
-  if (kind === "cluster") return (record.namedConfigs ?? []).map(({ stack }) => stack);
+  if (kind === "namedConfig") return [record.entry.stack];
   const hasStack =
     kind === "service" || kind === "volume" || kind === "network" || kind === "secret" || kind === "image";
   return hasStack ? [record.stack] : [];
@@ -126,7 +126,7 @@ export function setLimits(
 ): Command<undefined> {
   return (state) => {
     checkLimitScope(stack);
-    const { limits: settings = [], ...cluster } = clusterOf(state);
+    const settings = limitSettingsOf(state);
     const before = settings.find((setting) => setting.stack === stack)?.values ?? {};
     const values: LimitValues = Object.fromEntries(
       Object.entries({ ...before, ...patch }).filter(([, value]) => value !== null),
@@ -138,8 +138,8 @@ export function setLimits(
       (name) => `${name} ${formatAmount(name, limitOf(limits, name, stack, hasConfinedWriter(state, stack)))}`,
     );
     const message = `limits of ${stack === undefined ? "all stacks" : describeScope(stack)} changed: ${changed.join(", ")}`;
-    const event = eventOf("cluster.limits_changed", cluster, message);
-    return outcomeOf(undefined, [putCluster(limits.length === 0 ? cluster : { ...cluster, limits })], [event]);
+    const event = eventOf("cluster.limits_changed", clusterOf(state), message);
+    return outcomeOf(undefined, replaceList(state, "limitSetting", limits), [event]);
   };
 }
 

@@ -1,7 +1,8 @@
 // Remembers which volumes their owners have removed. A new volume of such a name is meant to start empty, although the
 // cluster's repository still has backups of it. Pure.
 
-import { clusterAfter, putCluster } from "../../facts/nodes/nodes.ts";
+import { clusterBackupOf } from "../../backups/cluster/entries.ts";
+import { listOf, replaceList } from "../../model/lists.ts";
 import type { Command } from "../base/command.ts";
 
 /** Far more than a cluster removes while its repository keeps their backups. */
@@ -14,10 +15,9 @@ export function recordDeletedVolumes<Result>(command: Command<Result>): Command<
       const volume = change.op === "delete" && change.kind === "volume" ? state.volume.get(change.id) : undefined;
       return volume === undefined || (volume.expiresAtMs ?? volume.originalName) !== undefined ? [] : volume.name;
     });
-    const cluster = names.length === 0 ? undefined : clusterAfter(state, outcome.changes);
-    if (cluster?.backup === undefined) return outcome;
-    const others = cluster.deletedVolumeNames?.filter((name) => !names.includes(name)) ?? [];
-    const deletedVolumeNames = [...others, ...names].slice(-MAX_DELETED_NAMES);
-    return { ...outcome, changes: [...outcome.changes, putCluster({ ...cluster, deletedVolumeNames })] };
+    if (names.length === 0 || clusterBackupOf(state) === undefined) return outcome;
+    const others = listOf(state, "deletedVolume").filter((name) => !names.includes(name));
+    const changes = replaceList(state, "deletedVolume", [...others, ...names].slice(-MAX_DELETED_NAMES));
+    return { ...outcome, changes: [...outcome.changes, ...changes] };
   };
 }

@@ -2,9 +2,10 @@
 // The address arrives encrypted, so its plain text never appears in the state, an event or the audit log. A user may
 // type the address in place of the channel's name, so errors never repeat an invalid name. Pure.
 
+import { byName } from "../../base/compare.ts";
 import { DavitError } from "../../base/errors.ts";
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import type { NotificationChannel } from "../../model/cluster/notification-channel.ts";
+import { deleteEntry, listOf, putEntry } from "../../model/lists.ts";
 import type { State } from "../../model/world.ts";
 import { type Command, type CommandOutcome, eventOf, outcomeOf } from "../base/command.ts";
 
@@ -14,12 +15,12 @@ const MAX_CHANNELS = 20;
 
 /** Returns the channels, sorted by name. */
 export function notificationChannels(state: State): readonly NotificationChannel[] {
-  return clusterOf(state).notificationChannels ?? [];
+  return listOf(state, "notificationChannel").sort(byName);
 }
 
 /** Throws `not_found`. */
 export function findNotificationChannel(state: State, name: string): NotificationChannel {
-  const channel = notificationChannels(state).find((candidate) => candidate.name === name);
+  const channel = state.notificationChannel.get(name)?.entry;
   if (channel !== undefined) return channel;
   throw new DavitError(
     "not_found",
@@ -38,38 +39,28 @@ export function addNotificationChannel(
       throw new DavitError("invalid_input", "cannot add the notification channel: its name is not valid", {
         hint: "use up to 32 letters, digits, '.', '_' and '-', and begin with a letter or a digit",
       });
-    const others = notificationChannels(state).filter((channel) => channel.name !== name);
-    const exists = others.length < notificationChannels(state).length;
+    const exists = state.notificationChannel.has(name);
     if (exists && !replace)
       throw new DavitError("already_exists", `cannot add the notification channel ${name}: the name is in use`, {
         hint: "choose another name with --name, or change the channel's address with --replace",
       });
-    if (others.length >= MAX_CHANNELS)
+    if (!exists && state.notificationChannel.size >= MAX_CHANNELS)
       throw new DavitError("conflict", `cannot add the notification channel ${name}: the limit is ${MAX_CHANNELS}`, {
         hint: "remove another one: davit notify rm NAME",
       });
-    const channel = { ...input, id: newId(), createdAtMs: nowMs };
-    const channels = [...others, channel].sort((a, b) => (a.name < b.name ? -1 : 1));
-    return saveChannels(state, channels, channel, exists ? "replaced" : "added");
+    return channelOutcome({ ...input, id: newId(), createdAtMs: nowMs }, exists ? "replaced" : "added");
   };
 }
 
 export function removeNotificationChannel(name: string): Command<NotificationChannel> {
-  return (state) => {
-    const channel = findNotificationChannel(state, name);
-    const others = notificationChannels(state).filter((other) => other !== channel);
-    return saveChannels(state, others, channel, "removed");
-  };
+  return (state) => channelOutcome(findNotificationChannel(state, name), "removed");
 }
 
-function saveChannels(
-  state: State,
-  channels: readonly NotificationChannel[],
-  changedChannel: NotificationChannel,
+function channelOutcome(
+  channel: NotificationChannel,
   change: "added" | "replaced" | "removed",
 ): CommandOutcome<NotificationChannel> {
-  const { id, name, kind } = changedChannel;
-  const message = `notification channel ${name} (${kind}) was ${change}`;
-  const event = eventOf(`channel.${change}`, { id, name }, message);
-  return outcomeOf(changedChannel, [putCluster({ ...clusterOf(state), notificationChannels: channels })], [event]);
+  const { id, name, kind } = channel;
+  const event = eventOf(`channel.${change}`, { id, name }, `notification channel ${name} (${kind}) was ${change}`);
+  return outcomeOf(channel, [(change === "removed" ? deleteEntry : putEntry)("notificationChannel", channel)], [event]);
 }

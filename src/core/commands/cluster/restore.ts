@@ -6,6 +6,7 @@ import { itemsMissingAfterRestore } from "../../facts/cluster/missing-items.ts";
 import { clusterAfter, clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { mountsVolume } from "../../facts/volumes/volume-users.ts";
 import type { MissingItem } from "../../model/cluster/restore.ts";
+import { replaceList } from "../../model/lists.ts";
 import type { Volume } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { type Command, type CommandOutcome, outcomeOf, unchanged } from "../base/command.ts";
@@ -49,16 +50,19 @@ export function dismissRestoreWarnings(): Command<readonly MissingItem[]> {
       throw new DavitError("not_found", "there are no warnings of a restore to dismiss", {
         hint: "list the cluster's problems: davit status",
       });
-    const possiblyUsedVolumeIds = [...state.volume.values()]
-      .filter((volume) => cluster.possiblyUsedVolumeIds?.includes(volume.id) === true || mayHaveLostUser(state, volume))
+    const possiblyUsedIds = [...state.volume.values()]
+      .filter((volume) => state.possiblyUsedVolume.has(volume.id) || mayHaveLostUser(state, volume))
       .map(({ id }) => id);
-    const record = { ...cluster, ...(possiblyUsedVolumeIds.length > 0 && { possiblyUsedVolumeIds }) };
     const event = {
       type: "coordinator.restore_dismissed",
       subject: { kind: "cluster", id: cluster.id, name: cluster.name },
       message: "the warnings of the last restore were dismissed",
     };
-    return outcomeOf(restore.missing, [putCluster(record)], [event]);
+    return outcomeOf(
+      restore.missing,
+      [putCluster(cluster), ...replaceList(state, "possiblyUsedVolume", possiblyUsedIds)],
+      [event],
+    );
   };
 }
 

@@ -4,11 +4,12 @@
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { parseCidr } from "../../base/ip-address.ts";
-import { clusterAfter, clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { hasRecordedData } from "../../facts/volumes/blocked-volumes.ts";
 import { uncopyableReason } from "../../facts/volumes/volume-transfers.ts";
 import { isMountedByGlobalService } from "../../facts/volumes/volume-users.ts";
 import { stateAfter } from "../../model/draft-state.ts";
+import { listOf } from "../../model/lists.ts";
 import { nextSubnet } from "../../model/network/subnets.ts";
 import type { Node } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
@@ -54,9 +55,8 @@ export function addNode(fields: NewNode, data: HostData): Command<AddedNode> {
     const formerNode = findFormerNode(state, { ...node, formerId: data.formerId });
     const recovered = formerNode && reassignVolumeData(state, formerNode, node.id, data.volumeExistsByName);
     changeSet.addChanges(recovered?.changes ?? []);
-    const awaited = data.hasVolumesOfOtherCluster ? [awaitVolumesOf(state, node)] : [];
-    changeSet.addChanges(awaited);
-    const { acceptsMissingWitness, ...cluster } = clusterAfter(state, awaited);
+    if (data.hasVolumesOfOtherCluster) changeSet.addChanges(awaitVolumesOf(state, node));
+    const { acceptsMissingWitness, ...cluster } = clusterOf(state);
     if (acceptsMissingWitness === true && node.edge === undefined) changeSet.addChange(putCluster(cluster));
     const joined = changeSet.finish(undefined).changes;
     changeSet.addChanges(passFoldersTo(stateAfter(state, joined), node));
@@ -82,7 +82,7 @@ export function checkNewNodeName(name: string, prefix: string): void {
 
 /** Whether the host of a node has volumes of another cluster that it has not reported yet. */
 export function hasUnreportedVolumes(state: State, id: NodeId): boolean {
-  return clusterOf(state).unreportedHosts?.some(({ name }) => name === state.node.get(id)?.name) === true;
+  return listOf(state, "unreportedHost").some(({ name }) => name === state.node.get(id)?.name);
 }
 
 /** Throws `already_exists` if a node has this name, or this address and host key. */
@@ -91,8 +91,7 @@ export function checkIsNewHost(
   { name, address, hostKey, edge }: Pick<NewNode, "address" | "hostKey" | "edge"> & { readonly name?: string },
   replacedId?: NodeId,
 ): void {
-  const { unreportedHosts = [] } = clusterOf(state);
-  const hasJoinedAfterBackup = unreportedHosts.some(
+  const hasJoinedAfterBackup = listOf(state, "unreportedHost").some(
     (host) => host.hasJoinedAfterBackup === true && (host.host === address.host || host.name === name),
   );
   for (const other of state.node.values()) {

@@ -1,14 +1,9 @@
 // Defines the command that lets tasks start on a host's folder that is gone. Pure.
 
 import { DavitError } from "../../base/errors.ts";
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
-import {
-  findKnownFolder,
-  knownFoldersOf,
-  knownFoldersOn,
-  withKnownFolders,
-} from "../../facts/volumes/known-folders.ts";
+import { findKnownFolder, knownFoldersOn } from "../../facts/volumes/known-folders.ts";
 import { plainPath } from "../../facts/volumes/local-data.ts";
+import { deleteEntry } from "../../model/lists.ts";
 import type { Node } from "../../model/records.ts";
 import { type Command, eventOf, outcomeOf } from "../base/command.ts";
 import { findByNameOrId } from "../base/resolve.ts";
@@ -27,12 +22,7 @@ export function adoptFolder(nodeRef: string, path: string): Command<Node> {
             : `it expects data in ${paths.sort().join(", ")}`,
       });
     }
-    const others = knownFoldersOf(state).filter((known) => known !== folder);
     const message = `data of ${folder.path} on ${node.name} given up: its services start with whatever is there`;
-    return outcomeOf(
-      node,
-      [putCluster(withKnownFolders(clusterOf(state), others))],
-      [eventOf("node.folder_adopted", node, message)],
-    );
+    return outcomeOf(node, [deleteEntry("knownFolder", folder)], [eventOf("node.folder_adopted", node, message)]);
   };
 }

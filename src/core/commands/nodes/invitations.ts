@@ -4,9 +4,10 @@
 import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
+import { clusterOf } from "../../facts/nodes/nodes.ts";
 import { gatewaysOf, MAIN_SITE } from "../../facts/nodes/sites.ts";
 import { nodeSupports } from "../../model/features.ts";
+import { listOf, putEntry, replaceList } from "../../model/lists.ts";
 import {
   type DeviceKeys,
   type NodeInvitation,
@@ -14,7 +15,7 @@ import {
   MAX_INVITATIONS,
 } from "../../model/nodes/node-invitation.ts";
 import type { Change, EdgeSettings, Node, SshAddress } from "../../model/records.ts";
-import { findCluster, type State } from "../../model/world.ts";
+import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { type Command, eventOf, outcomeOf } from "../base/command.ts";
 import { type AddedNode, addNode, checkNewNodeName, type HostData } from "./add-node.ts";
@@ -26,7 +27,7 @@ export type InviteInput = Pick<NodeInvitation, "name" | "encryptedSecret" | "pub
 };
 
 export function openInvitationsOf(state: State, nowMs: number): readonly NodeInvitation[] {
-  return (clusterOf(state).invitations ?? []).filter(({ expiresAtMs }) => expiresAtMs > nowMs);
+  return listOf(state, "invitation").filter(({ expiresAtMs }) => expiresAtMs > nowMs);
 }
 
 /** Replaces an earlier invitation for the same name, and drops the expired ones. */
@@ -56,7 +57,7 @@ export function inviteNode(input: InviteInput): Command<NodeInvitation> {
     const invitation: NodeInvitation = { ...input, site, nodeId, expiresAtMs: nowMs + INVITATION_LIFETIME_MS };
     const message = `${name} was invited${node === undefined ? "" : " again"} to site ${site}`;
     const event = eventOf("node.invited", { id: nodeId, name }, message);
-    return outcomeOf(invitation, [putInvitations(state, [...others, invitation])], [event]);
+    return outcomeOf(invitation, replaceList(state, "invitation", [...others, invitation]), [event]);
   };
 }
 
@@ -106,16 +107,9 @@ function checkEdgeNodesCanJoin(state: State, prefix: string): void {
     });
 }
 
-function putInvitations(state: State, invitations: readonly NodeInvitation[]): Change {
-  const { invitations: _previous, ...cluster } = clusterOf(state);
-  return putCluster(invitations.length === 0 ? cluster : { ...cluster, invitations });
-}
-
 /** Returns the change that withdraws a node's invitation, so that a removed device cannot join again with it. */
 export function withdrawInvitationOf(state: State, id: NodeId): readonly Change[] {
-  const { invitations = [] } = findCluster(state) ?? {};
-  const others = invitations.filter(({ nodeId }) => nodeId !== id);
-  return others.length === invitations.length ? [] : [putInvitations(state, others)];
+  return state.invitation.has(id) ? [{ op: "delete", kind: "invitation", id }] : [];
 }
 
 /**
@@ -148,8 +142,7 @@ export type Device = HostData & { readonly keys: DeviceKeys; readonly address: S
 /** Records the device as a node. A device that is a node already keeps its ID, subnet, settings and volumes. */
 export function admitDevice(publicKey: string, device: Device): Command<AddedNode> {
   return (state, context) => {
-    const invitations = openInvitationsOf(state, context.nowMs);
-    const invitation = invitations.find((other) => other.publicKey === publicKey);
+    const invitation = openInvitationsOf(state, context.nowMs).find((other) => other.publicKey === publicKey);
     if (invitation === undefined) throw new DavitError("unauthenticated", "cannot join: the invitation has ended");
     const { keys, address } = device;
     const { nodeId: id, name, site, usedBy } = invitation;
@@ -165,14 +158,7 @@ export function admitDevice(publicKey: string, device: Device): Command<AddedNod
         ? addNode({ id, name, address, ...loginKeys, jump: [], labels: {}, edge }, device)
         : renewNode(node, device, usedBy === undefined ? site : undefined);
     const outcome = command(state, context);
-    // `addNode` may have changed the cluster's record too.
-    const cluster = outcome.changes.findLast((change) => change.op === "put" && change.kind === "cluster")?.record;
-    const record = {
-      ...(cluster ?? clusterOf(state)),
-      invitations: invitations.map((other) => (other === invitation ? { ...other, usedBy: keys } : other)),
-    };
-    const changes = outcome.changes.filter(({ kind }) => kind !== "cluster");
-    return { ...outcome, changes: [...changes, putCluster(record)] };
+    return { ...outcome, changes: [...outcome.changes, putEntry("invitation", { ...invitation, usedBy: keys })] };
   };
 }
 

@@ -4,14 +4,14 @@
 import { releaseBackupRepositories } from "../../backups/ownership.ts";
 import { byName, compareText } from "../../base/compare.ts";
 import type { NodeId } from "../../base/ids.ts";
-import { clusterOf } from "../../facts/nodes/nodes.ts";
 import { copyOn, createdNodesOf, dataNodesOf, holdersOf, pinOf } from "../../facts/volumes/copies.ts";
 import { mayHaveDataOf } from "../../facts/volumes/volume-users.ts";
 import { stateAfter } from "../../model/draft-state.ts";
+import { listOf, putEntry, replaceList, restoreWaitOf } from "../../model/lists.ts";
 import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../model/nodes/host-leftovers.ts";
-import type { Change, Cluster, Node, SshAddress, Volume } from "../../model/records.ts";
+import type { Change, Node, SshAddress, Volume } from "../../model/records.ts";
 import type { UnreportedHost, VolumePin } from "../../model/volumes/volume-pin.ts";
-import { findCluster, type State } from "../../model/world.ts";
+import type { State } from "../../model/world.ts";
 import { putPin } from "../../volumes/copy-list.ts";
 import { discard, renameNode } from "../../volumes/discard.ts";
 import { removeNodeFromDeletion, putDeletion } from "../volumes/volume-deletions.ts";
@@ -147,12 +147,11 @@ export function volumesOnRemovedNodes(state: State, replacedId?: NodeId): readon
  * Returns the change that makes davit record the volumes of a joining host. davit then uses the volumes' history files
  * to find the newest data of each volume.
  */
-export function awaitVolumesOf(state: State, node: Node): Change {
-  const cluster = clusterOf(state);
-  const others = (cluster.unreportedHosts ?? []).filter(
+export function awaitVolumesOf(state: State, node: Node): readonly Change[] {
+  const others = listOf(state, "unreportedHost").filter(
     (other) => other.name !== node.name || (other.hasJoinedAfterBackup ?? other.wasRemoved) === true,
   );
-  return { op: "put", kind: "cluster", record: { ...cluster, unreportedHosts: [...others, unreportedHostOf(node)] } };
+  return replaceList(state, "unreportedHost", [...others, unreportedHostOf(node)]);
 }
 
 export function unreportedHostOf({ name, address, edge }: Node): UnreportedHost {
@@ -220,10 +219,9 @@ export function reassignVolumeData(
  * because the copies are compared only when all have.
  */
 export function awaitRemovedHost(state: State, node: Node): readonly Change[] {
-  const cluster = findCluster(state);
-  const isDead = node.confirmedDeadAtMs !== undefined && cluster?.deadInBackupNodeIds?.includes(node.id) !== true;
-  if (cluster === undefined || isDead) return [];
-  const isAfterRestore = cluster.nodesUnreportedSinceRestore !== undefined;
+  const wait = restoreWaitOf(state);
+  if (node.confirmedDeadAtMs !== undefined && wait?.deadNodeIds.includes(node.id) !== true) return [];
+  const isAfterRestore = wait !== undefined;
   const volumeIds = [...state.volume.values()]
     .filter(({ id }) => isAfterRestore || state.volumePin.get(id)?.conflict?.kind === "missing")
     .filter((volume) => mayHaveDataOf(state, volume, node))
@@ -236,14 +234,13 @@ export function awaitRemovedHost(state: State, node: Node): readonly Change[] {
     wasRemoved: true,
     ...(!mayHaveAnyVolume && { volumeIds }),
   };
-  const unreportedHosts = [...(cluster.unreportedHosts ?? []), host];
-  return [{ op: "put", kind: "cluster", record: { ...cluster, unreportedHosts } }];
+  return [putEntry("unreportedHost", host)];
 }
 
 /** Ends the wait for a host. It stays in the list, so that its data is compared if it joins after all. */
-export function withHostConfirmedDead(cluster: Cluster, name: string): Cluster {
-  const unreportedHosts = cluster.unreportedHosts?.map((host) =>
+export function confirmHostDead(state: State, name: string): readonly Change[] {
+  const hosts = listOf(state, "unreportedHost").map((host) =>
     host.name === name ? { name, host: host.host, ...(host.site && { site: host.site }) } : host,
   );
-  return { ...cluster, ...(unreportedHosts && { unreportedHosts }) };
+  return replaceList(state, "unreportedHost", hosts);
 }

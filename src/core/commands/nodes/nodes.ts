@@ -6,9 +6,8 @@ import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { requiresManager } from "../../facts/nodes/constraint.ts";
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { siteOf } from "../../facts/nodes/sites.ts";
-import { stateAfter } from "../../model/draft-state.ts";
+import { listOf, putEntry, restoreWaitOf } from "../../model/lists.ts";
 import {
   formatMeshEndpoint,
   type MeshEndpoint,
@@ -27,13 +26,7 @@ import { passImageVolumesTo } from "../volumes/host-data.ts";
 import { removeNodeFromDeletion } from "../volumes/volume-deletions.ts";
 import { describeEdgeChanges, patchedEdgeFields } from "./edge-settings.ts";
 import { withdrawInvitationOf } from "./invitations.ts";
-import {
-  awaitRemovedHost,
-  type NodeRemoval,
-  nodeRemovalChanges,
-  volumesOnlyOn,
-  withHostConfirmedDead,
-} from "./node-data.ts";
+import { awaitRemovedHost, type NodeRemoval, nodeRemovalChanges, volumesOnlyOn, confirmHostDead } from "./node-data.ts";
 
 /** Matches a valid node name. Names are restricted because they appear in task names and on command lines. */
 const NODE_NAME = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,62}$/;
@@ -160,15 +153,13 @@ function patchedMeshEndpoint(
 
 /**
  * Confirms that a node will not return, so that its tasks are replaced immediately. Throws `conflict` for a connected
- * node. After a restore from a backup, `deadInBackupNodeIds` lists the nodes that were dead in the backup. They may
- * have returned since, so a user must confirm them again.
+ * node. The nodes that were dead in a restored backup may have returned since, so a user must confirm them again.
  */
 export function confirmDead(input: { readonly ref: string; readonly isConnected: boolean }): Command<Node> {
   return (state, { nowMs }) => {
     const node = findByNameOrId("node", state.node.values(), input.ref);
-    const cluster = findCluster(state);
-    const { deadInBackupNodeIds = [] } = cluster ?? {};
-    const wasDeadInBackup = deadInBackupNodeIds.includes(node.id);
+    const wait = restoreWaitOf(state);
+    const wasDeadInBackup = wait?.deadNodeIds.includes(node.id) === true;
     if (node.confirmedDeadAtMs !== undefined && !wasDeadInBackup) return unchanged(node);
     if (input.isConnected) {
       throw new DavitError("conflict", `cannot confirm ${node.name} as dead: it is connected`, {
@@ -176,14 +167,11 @@ export function confirmDead(input: { readonly ref: string; readonly isConnected:
       });
     }
     const changeSet = new ChangeSet();
-    if (cluster !== undefined) {
-      const others = deadInBackupNodeIds.filter((id) => id !== node.id);
-      const next = {
-        ...withHostConfirmedDead(cluster, node.name),
-        ...(wasDeadInBackup && { deadInBackupNodeIds: others }),
-      };
-      if (!deepEqual(next, cluster)) changeSet.addChange(putCluster(next));
-    }
+    changeSet.addChanges(confirmHostDead(state, node.name));
+    if (wasDeadInBackup)
+      changeSet.addChange(
+        putEntry("restoreWait", { ...wait, deadNodeIds: wait.deadNodeIds.filter((id) => id !== node.id) }),
+      );
     const record = changeSet.replace("node", node, { ...node, confirmedDeadAtMs: nowMs });
     keepDone(state, changeSet, [node.id]);
     changeSet.addEvent(standardEvent("node.confirmed_dead", record, "its tasks are replaced at once"));
@@ -198,13 +186,11 @@ export function confirmDead(input: { readonly ref: string; readonly isConnected:
  */
 export function confirmUnknownHostDead(name: string): Command<void> {
   return (state) => {
-    const cluster = clusterOf(state);
-    const { unreportedHosts: hosts = [] } = cluster;
-    const dead = hosts.find((host) => host.name === name);
+    const dead = listOf(state, "unreportedHost").find((host) => host.name === name);
     if (dead === undefined) throw new DavitError("not_found", `no volume waits for a host named ${name}`);
     const message = `host ${name} confirmed dead: volumes no longer wait for it`;
     const event = eventOf("node.confirmed_dead", { id: name, name }, message);
-    return outcomeOf(undefined, [putCluster(withHostConfirmedDead(cluster, name))], [event]);
+    return outcomeOf(undefined, confirmHostDead(state, name), [event]);
   };
 }
 
@@ -227,9 +213,7 @@ export function removeNode(
       ({ name, external }) => external || !removal.deletedVolumeNames.has(name),
     );
     changeSet.addChanges(nodeRemovalChanges(state, node, removal, nowMs));
-    // Both change the cluster's record, so the second must start from the result of the first.
-    const waiting = awaitRemovedHost(state, node);
-    changeSet.addChanges([...waiting, ...withdrawInvitationOf(stateAfter(state, waiting), node.id)]);
+    changeSet.addChanges([...awaitRemovedHost(state, node), ...withdrawInvitationOf(state, node.id)]);
     const names = remainingVolumes.map(({ name }) => name).join(", ");
     changeSet.addEvent(standardEvent("node.removed", node, names === "" ? "" : `its host keeps the data of ${names}`));
     return changeSet.finish({ node, remainingVolumes });

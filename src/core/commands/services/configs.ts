@@ -6,9 +6,9 @@ import { deepEqual } from "../../base/canonical.ts";
 import { byName } from "../../base/compare.ts";
 import { DavitError } from "../../base/errors.ts";
 import { hasConfinedWriter } from "../../facts/access/confined-stacks.ts";
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { StackScope } from "../../grants/stack-scope.ts";
+import { deleteEntry, putEntry } from "../../model/lists.ts";
 import type { Service } from "../../model/records.ts";
 import { MAX_STACK_CONFIG_BYTES, type Mount, VOLUME_NAME } from "../../model/services/mounts.ts";
 import { type NamedConfig, namedConfigsOf } from "../../model/services/named-config.ts";
@@ -22,10 +22,7 @@ import { validateStackName } from "../checks/check-spec.ts";
 import { throwIfInvalid, validationError } from "../checks/validation-error.ts";
 import { updateServices } from "./update-services.ts";
 
-/**
- * The maximum number of configs of each stack, and of shared configs. The number is limited because every change of a
- * config rewrites the cluster's record, which lists them all.
- */
+/** The maximum number of configs of each stack, and of shared configs. */
 const MAX_CONFIGS = 500;
 const MAX_LABEL_CHARS = 4_096;
 
@@ -58,7 +55,7 @@ export function putConfig(input: ConfigInput): Command<NamedConfig> {
     };
     const changeSet = new ChangeSet();
     if (!state.configFile.has(file)) changeSet.addChange({ op: "put", kind: "configFile", record: { id: file, data } });
-    storeConfigs(state, changeSet, [...others, config]);
+    changeSet.addChange(putEntry("namedConfig", config));
     addConfigEvent(changeSet, config, existing === undefined ? "created" : "updated");
     if (existing !== undefined && existing.file !== file)
       updateUsersOfConfig(state, changeSet, existing, file, context);
@@ -77,8 +74,7 @@ export function removeConfig(ref: string, ifMatch: IfMatch | undefined): Command
         hint: "first remove the config from those services, or remove them",
       });
     const changeSet = new ChangeSet();
-    const others = namedConfigsOf(state).filter((other) => other !== config);
-    storeConfigs(state, changeSet, others);
+    changeSet.addChange(deleteEntry("namedConfig", config));
     addConfigEvent(changeSet, config, "removed");
     return changeSet.finish(undefined);
   };
@@ -136,12 +132,6 @@ function checkConfigLimits(state: State, { name, stack, data }: ConfigInput, oth
     `cannot store config ${name}: ${owner} ${MAX_CONFIGS} configs, with ${MAX_STACK_CONFIG_BYTES / 1_048_576} MiB together`,
     { hint: "remove configs that no service uses: davit docker config rm NAME" },
   );
-}
-
-/** Replaces all named configs of the cluster. */
-export function storeConfigs(state: State, changeSet: ChangeSet, configs: readonly NamedConfig[]): void {
-  const namedConfigs = configs.toSorted(byName);
-  changeSet.addChange(putCluster({ ...clusterOf(state), namedConfigs }));
 }
 
 export function addConfigEvent(changeSet: ChangeSet, { id, name, stack }: NamedConfig, verb: string): void {

@@ -3,11 +3,11 @@
 // commit, so the restart happens exactly once, even if the coordinator is killed. Pure.
 
 import { deepEqual } from "../../base/canonical.ts";
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { isEdgeNode } from "../../facts/nodes/sites.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
 import { keepsRuntime } from "../../facts/services/stop-first.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
+import { putEntry } from "../../model/lists.ts";
 import type { NodeStatus, Service } from "../../model/records.ts";
 import { desiredReplicas } from "../../model/scale.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
@@ -32,12 +32,12 @@ function syncGroup(state: State, nowMs: number, isEdge: boolean): CommandOutcome
     ({ id, lastSeenAtMs }) => state.node.has(id) && isInGroup(id) && lastSeenAtMs === undefined,
   );
   const runtimes = [...new Set(liveNodes.flatMap(({ functionRuntime = [] }) => functionRuntime))].toSorted();
-  const cluster = clusterOf(state);
-  const field = isEdge ? "edgeFunctionRuntimes" : "functionRuntimes";
-  if (runtimes.length === 0 || deepEqual(runtimes, cluster[field])) return unchanged(undefined);
+  const group = isEdge ? "edge" : "main";
+  const earlier = state.functionRuntimes.get(group)?.entry.runtimes;
+  if (runtimes.length === 0 || deepEqual(runtimes, earlier)) return unchanged(undefined);
   const changeSet = new ChangeSet();
-  changeSet.addChange(putCluster({ ...cluster, [field]: runtimes }));
-  if (runtimes.length > 1 || cluster[field] === undefined) return changeSet.finish(undefined);
+  changeSet.addChange(putEntry("functionRuntimes", { group, runtimes }));
+  if (runtimes.length > 1 || earlier === undefined) return changeSet.finish(undefined);
   const changeReason = `the nodes have a new runtime for functions (${runtimes.join("")})`;
   const runningTasks = [...state.task.values()].filter(({ desired }) => desired === "running");
   const tasksByService = Map.groupBy(runningTasks, ({ serviceId }) => serviceId);

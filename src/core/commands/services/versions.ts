@@ -10,7 +10,7 @@ import type { Service, ServiceVersion } from "../../model/records.ts";
 import { VERSION_HISTORY_LIMIT } from "../../model/records.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import { specHashes } from "../../model/services/spec-hash.ts";
-import { findCluster, type State, versionKey } from "../../model/world.ts";
+import { type State, versionKey } from "../../model/world.ts";
 import type { ChangeSet } from "../base/change-set.ts";
 import type { CommandContext } from "../base/command.ts";
 import { nextImageDigest, nextTemplateHash } from "../images/image-digests.ts";
@@ -73,7 +73,7 @@ export function withSourceOfImage(
 ): CommandContext {
   const { image } = template.container;
   const stored = state.image.get(`${stack}/${image}`) ?? state.image.get(`/${image}`);
-  const recorded = findCluster(state)?.stackProjects?.find((entry) => entry.stack === stack)?.inputs?.builds ?? [];
+  const recorded = state.stackProject.get(stack ?? "")?.entry.inputs?.builds ?? [];
   const build = stored?.build ?? [...(context.builds ?? []), ...recorded].find((entry) => entry.image === image)?.build;
   if (build !== undefined) return { ...context, source: build.source };
   if (stored === undefined) return context;

@@ -73,7 +73,7 @@ export function requestDataRollback(request: DataRollbackRequest): Command<DataR
     const warnings = [...code.result.warnings, ...data.warnings, ...backup.warnings];
     const outcome = outcomeOf(
       { rollback, steps: code.result.steps, warnings, staying: data.staying, isRepeated: false },
-      [putRollback(state, rollback)],
+      putRollback(state, rollback),
       [eventOf("stack.data_rollback_requested", { id: stack, name: stack }, message)],
     );
     return { ...outcome, dangers: stayingDangers(request, data) };

@@ -8,7 +8,7 @@ import { dataRollbackOf, dataRollbacksOf, forbidsTasks, isUnfinished } from "../
 import { deploymentsOf, servicesOfStack } from "../../facts/cluster/deployments.ts";
 import { describeItem } from "../../facts/cluster/rebuild.ts";
 import { type PlacedBackup, updateBackupsOf } from "../../facts/cluster/update-backups.ts";
-import { clusterOf, isStoredAsLost, putCluster } from "../../facts/nodes/nodes.ts";
+import { isStoredAsLost } from "../../facts/nodes/nodes.ts";
 import { MAX_ROLLBACK_WAIT_MS } from "../../facts/services/dependencies.ts";
 import { hasReleasedResources, isCompleted, taskName } from "../../facts/services/tasks.ts";
 import { currentHistoryOf, historyChanges } from "../../facts/stacks/deployment-history.ts";
@@ -17,6 +17,7 @@ import { dataNodesOf, pinOf } from "../../facts/volumes/copies.ts";
 import { transferOf } from "../../facts/volumes/volume-transfers.ts";
 import type { DataRollback, RollbackItem } from "../../model/cluster/data-rollback.ts";
 import { stateAfter } from "../../model/draft-state.ts";
+import { replaceList } from "../../model/lists.ts";
 import type { Change, Task } from "../../model/records.ts";
 import { desiredReplicas, isRunSkipped } from "../../model/scale.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
@@ -34,11 +35,11 @@ import {
 import { returnWithData } from "./rollback-stack.ts";
 
 /** Also drops the records of stacks that are gone. */
-export function putRollback(state: State, rollback: DataRollback): Change {
+export function putRollback(state: State, rollback: DataRollback): readonly Change[] {
   const others = dataRollbacksOf(state).filter(
     (one) => one.stack !== rollback.stack && (isUnfinished(one) || servicesOfStack(state, one.stack).length > 0),
   );
-  return putCluster({ ...clusterOf(state), dataRollbacks: [...others, rollback] });
+  return replaceList(state, "dataRollback", [...others, rollback]);
 }
 
 /** Changes the rollback only if it is still in the stage in which the caller has seen it. */
@@ -129,11 +130,9 @@ export function failRollback(seen: DataRollback, failure: string, nowMs: number)
   return updateRollback(seen, (rollback, state) => {
     const { stack } = rollback;
     const message = `the data of ${stack} was not rolled back, and nothing was changed: ${failure}`;
-    return outcomeOf(
-      undefined,
-      [putRollback(state, { ...inStage(rollback, "failed", nowMs), failure })],
-      [eventOf("stack.data_rollback_failed", { id: stack, name: stack }, message)],
-    );
+    return outcomeOf(undefined, putRollback(state, { ...inStage(rollback, "failed", nowMs), failure }), [
+      eventOf("stack.data_rollback_failed", { id: stack, name: stack }, message),
+    ]);
   });
 }
 
@@ -158,7 +157,7 @@ export function beginStop(seen: DataRollback, worldOf: (state: State) => World, 
       items: items.map((item) => ({ ...item, state: "staged" })),
       removedServiceIds: servicesOfStack(state, stack).flatMap(({ id }) => (after.service.has(id) ? [] : id)),
     };
-    const changes = [...code.changes, ...historyChanges(stored, history), putRollback(after, next)];
+    const changes = [...code.changes, ...historyChanges(stored, history), ...putRollback(after, next)];
     return { ...code, changes, result: undefined };
   });
 }
@@ -167,9 +166,8 @@ export function beginStop(seen: DataRollback, worldOf: (state: State) => World, 
 export function nextStage(seen: DataRollback, nowMs: number): Update {
   return updateRollback(seen, (rollback, state) => {
     const { stack, stage, items, backupAtMs } = rollback;
-    const moveTo = (next: DataRollback["stage"]): readonly Change[] => [
-      putRollback(state, inStage(rollback, next, nowMs)),
-    ];
+    const moveTo = (next: DataRollback["stage"]): readonly Change[] =>
+      putRollback(state, inStage(rollback, next, nowMs));
     if (stage === "stopping")
       return remainingTasks(state, rollback).length === 0 ? outcomeOf(undefined, moveTo("swapping")) : undefined;
     if (stage === "starting") {

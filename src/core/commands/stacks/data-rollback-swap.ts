@@ -2,14 +2,14 @@
 // like any restore. If that ends without success, the backup is fetched again. Pure.
 
 import { idSourceFrom } from "../../base/ids.ts";
-import { clusterOf, isStoredAsLost, putCluster } from "../../facts/nodes/nodes.ts";
+import { isStoredAsLost } from "../../facts/nodes/nodes.ts";
 import { pinOf } from "../../facts/volumes/copies.ts";
 import { isWithin } from "../../facts/volumes/host-folders.ts";
-import { knownFoldersOf, withKnownFolders } from "../../facts/volumes/known-folders.ts";
+import { knownFoldersOf } from "../../facts/volumes/known-folders.ts";
 import { volumeExists } from "../../facts/volumes/removed-volumes.ts";
 import { transferOf } from "../../facts/volumes/volume-transfers.ts";
 import type { DataRollback, RollbackItem } from "../../model/cluster/data-rollback.ts";
-import { stateAfter } from "../../model/draft-state.ts";
+import { deleteEntry } from "../../model/lists.ts";
 import type { Change } from "../../model/records.ts";
 import type { KnownFolder } from "../../model/volumes/known-folder.ts";
 import type { State, World } from "../../model/world.ts";
@@ -54,7 +54,7 @@ export function recordSwaps(seen: DataRollback, worldOf: (state: State) => World
       transfers.push({ op: "put", kind: "volumeTransfer", record });
       return { ...item, state: "pending" };
     });
-    return outcomeOf(undefined, [...transfers, putRollback(state, { ...rollback, items })]);
+    return outcomeOf(undefined, [...transfers, ...putRollback(state, { ...rollback, items })]);
   });
 }
 
@@ -83,9 +83,12 @@ export function recordItem(
       result.state === "swapped" &&
       folder.nodeId === nodeId &&
       isWithin(folder.path, source ?? "");
-    const folders = knownFoldersOf(state).filter((folder) => !isSwapped(folder));
-    const next = stateAfter(state, [putCluster(withKnownFolders(clusterOf(state), folders))]);
-    changeSet.addChange(putRollback(next, { ...rollback, items, ...(failure && { failure }) }));
+    changeSet.addChanges(
+      knownFoldersOf(state)
+        .filter(isSwapped)
+        .map((folder) => deleteEntry("knownFolder", folder)),
+    );
+    changeSet.addChanges(putRollback(state, { ...rollback, items, ...(failure && { failure }) }));
     return changeSet.finish(undefined);
   });
 }

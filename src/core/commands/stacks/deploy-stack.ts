@@ -15,6 +15,7 @@ import { historyChanges } from "../../facts/stacks/deployment-history.ts";
 import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
 import type { MissingItem } from "../../model/cluster/restore.ts";
 import { stateAfter } from "../../model/draft-state.ts";
+import { deleteEntry } from "../../model/lists.ts";
 import { namedConfigsOf } from "../../model/services/named-config.ts";
 import { type ServiceSpec, type StackSpec, withImage } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
@@ -35,7 +36,7 @@ import { checkStoredFolders, withStoredImage } from "../images/images.ts";
 import { validateCertificateReferences } from "../network/certificates.ts";
 import { assignPublishedPorts } from "../network/published-ports.ts";
 import { createAddressAllocator } from "../network/service-address.ts";
-import { addConfigEvent, servicesUsingConfig, storeConfigs } from "../services/configs.ts";
+import { addConfigEvent, servicesUsingConfig } from "../services/configs.ts";
 import { checkAnonymousVolumeNames } from "../volumes/anonymous-volumes.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { globalVolumeWarnings } from "../warnings/check-global-volumes.ts";
@@ -349,14 +350,11 @@ export function removeStack(input: {
 /** `docker stack deploy` creates named configs. One stays if a service of another stack mounts it. */
 function removeNamedConfigs(deploy: DeployContext): void {
   const { state, stack, changeSet } = deploy;
-  const configs = namedConfigsOf(state);
-  const removed = configs.filter(
+  const removed = namedConfigsOf(state).filter(
     (config) => config.stack === stack && servicesUsingConfig(state, config).every((user) => user.stack === stack),
   );
-  if (removed.length === 0) return;
-  const remaining = configs.filter((config) => !removed.includes(config));
-  storeConfigs(state, changeSet, remaining);
   for (const config of removed) {
+    changeSet.addChange(deleteEntry("namedConfig", config));
     addStep(deploy, "remove", "config", config.name, "", "config.removed");
     addConfigEvent(changeSet, config, "removed");
   }

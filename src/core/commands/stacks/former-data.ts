@@ -1,13 +1,11 @@
 // Remembers where the services of a removed stack have had their data. Its next deployment is compared with that, so an
 // edit between `davit down` and `davit deploy` is checked like any other. Pure.
 
-import { deepEqual } from "../../base/canonical.ts";
-import { clusterAfter, putCluster } from "../../facts/nodes/nodes.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { isPresent } from "../../facts/services/present.ts";
 import { dataMountsOf } from "../../facts/volumes/data-mounts.ts";
-import { withKnownFolders } from "../../facts/volumes/known-folders.ts";
-import type { Cluster, FormerMounts } from "../../model/records.ts";
+import { knownFoldersOf } from "../../facts/volumes/known-folders.ts";
+import { deleteEntry, type FormerMounts, listOf, replaceList } from "../../model/lists.ts";
 import type { StackSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import type { CommandOutcome } from "../base/command.ts";
@@ -26,16 +24,15 @@ export function afterStackRemoval<Result>(
     .filter((service) => service.stack === stack && isPresent(service) && service.oneOffSourceId === undefined)
     .map((service) => ({ stack, service: service.name, mounts: dataMountsOf(specOf(state, service)) }))
     .filter(({ mounts }) => mounts.length > 0 && !deletesData);
-  return withCluster(state, outcome, (cluster) => {
-    const { formerMounts = [], knownFolders = [] } = cluster;
-    const isOver = (one: FormerMounts): boolean =>
-      one.stack === stack && (deletesData || added.some(({ service }) => service === one.service));
-    const next = withFormerMounts(cluster, [...formerMounts.filter((one) => !isOver(one)), ...added]);
-    return withKnownFolders(
-      next,
-      knownFolders.filter((folder) => !deletesData || folder.stack !== stack),
-    );
-  });
+  const isOver = (one: FormerMounts): boolean =>
+    one.stack === stack && (deletesData || added.some(({ service }) => service === one.service));
+  const all = [...listOf(state, "formerMounts").filter((one) => !isOver(one)), ...added];
+  const forgotten = knownFoldersOf(state).filter((folder) => deletesData && folder.stack === stack);
+  const changes = [
+    ...replaceList(state, "formerMounts", all.slice(-MAX_FORMER_SERVICES)),
+    ...forgotten.map((folder) => deleteEntry("knownFolder", folder)),
+  ];
+  return { ...outcome, changes: [...outcome.changes, ...changes] };
 }
 
 export function afterDeployment<Result>(
@@ -46,21 +43,8 @@ export function afterDeployment<Result>(
 ): CommandOutcome<Result> {
   const isOver = ({ stack, service }: FormerMounts): boolean =>
     stack === name && (isWhole || services.some((spec) => spec.name === service));
-  return withCluster(state, outcome, (cluster) =>
-    withFormerMounts(cluster, cluster.formerMounts?.filter((one) => !isOver(one)) ?? []),
-  );
-}
-
-function withFormerMounts({ formerMounts: _old, ...cluster }: Cluster, all: readonly FormerMounts[]): Cluster {
-  return all.length === 0 ? cluster : { ...cluster, formerMounts: all.slice(-MAX_FORMER_SERVICES) };
-}
-
-function withCluster<Result>(
-  state: State,
-  outcome: CommandOutcome<Result>,
-  change: (cluster: Cluster) => Cluster,
-): CommandOutcome<Result> {
-  const cluster = clusterAfter(state, outcome.changes);
-  const next = change(cluster);
-  return deepEqual(cluster, next) ? outcome : { ...outcome, changes: [...outcome.changes, putCluster(next)] };
+  const changes = listOf(state, "formerMounts")
+    .filter(isOver)
+    .map((one) => deleteEntry("formerMounts", one));
+  return { ...outcome, changes: [...outcome.changes, ...changes] };
 }

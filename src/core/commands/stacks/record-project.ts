@@ -1,13 +1,12 @@
-// Records the project that a stack is deployed from. The cluster's record holds it, so it changes no service, and it
+// Records the project that a stack is deployed from. It is a record of its own, so it changes no service, and it
 // outlasts the services for as long as the stack has volumes. Pure.
 
 import type { StackInputs, StackProject, StackSpec } from "#contract/services/service-spec.ts";
 import type { RecordedProjectView } from "#contract/services/stacks.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import { optionalField } from "../../base/optional-field.ts";
-import { clusterAfter, clusterOf } from "../../facts/nodes/nodes.ts";
 import { relationOf } from "../../facts/stacks/stack-projects.ts";
-import type { Cluster } from "../../model/records.ts";
+import { type ListEntries, listOf, replaceList } from "../../model/lists.ts";
 import type { State } from "../../model/world.ts";
 import type { Command } from "../base/command.ts";
 
@@ -35,12 +34,7 @@ export function withProject<Result>(spec: StackSpec, isPartial: boolean, deploy:
       next === undefined || deepEqual(recorded, next)
         ? existing
         : [...existing.filter((entry) => entry !== recorded), next];
-    const cluster = clusterAfter(state, outcome.changes);
-    if (deepEqual(cluster.stackProjects ?? [], stackProjects)) return outcome;
-    return {
-      ...outcome,
-      changes: [...outcome.changes, { op: "put", kind: "cluster", record: { ...cluster, stackProjects } }],
-    };
+    return { ...outcome, changes: [...outcome.changes, ...replaceList(state, "stackProject", stackProjects)] };
   };
 }
 
@@ -65,7 +59,7 @@ function isRecorded(recorded: StackProject, project: StackProject): boolean {
     : relationOf(recorded, project) === "same";
 }
 
-function projectsOfExistingStacks(state: State): NonNullable<Cluster["stackProjects"]> {
+function projectsOfExistingStacks(state: State): readonly ListEntries["stackProject"][] {
   const stacks = new Set([...state.service.values(), ...state.volume.values()].map(({ stack }) => stack));
-  return (clusterOf(state).stackProjects ?? []).filter(({ stack }) => stacks.has(stack));
+  return listOf(state, "stackProject").filter(({ stack }) => stacks.has(stack));
 }

@@ -3,8 +3,9 @@
 
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
-import { clusterOf, nodeName, putCluster } from "../../facts/nodes/nodes.ts";
+import { clusterOf, nodeName } from "../../facts/nodes/nodes.ts";
 import { copyOn, dataNodesOf, isDataMissing } from "../../facts/volumes/copies.ts";
+import { putEntry } from "../../model/lists.ts";
 import type { PendingDataDeletion, VolumeDeletion } from "../../model/nodes/host-leftovers.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { VolumePin } from "../../model/volumes/volume-pin.ts";
@@ -179,16 +180,14 @@ function keepRemovedData(
   reason: string,
 ): void {
   const { id: name, stack } = deletion;
-  const { removedVolumesWithData: before = [], ...cluster } = clusterOf(state);
-  const earlier = before.find((other) => other.name === name);
+  const earlier = state.removedVolume.get(name)?.entry;
   const kept = {
     ...earlier,
     name,
     ...(stack !== undefined && { stack }),
     nodeIds: [nodeId, ...(earlier?.nodeIds ?? [])],
   };
-  const removedVolumesWithData = [...before.filter((other) => other !== earlier), kept];
-  changeSet.addChange(putCluster({ ...cluster, removedVolumesWithData }));
+  changeSet.addChange(putEntry("removedVolume", kept));
   changeSet.addChanges(removeNodeFromDeletion(deletion, nodeId));
   const message = `the Docker volume ${name} on ${nodeName(state, nodeId)} is not deleted, because ${reason}. To delete it, run docker volume rm ${name} on that host`;
   changeSet.addEvent({ ...eventOf("volume.data_kept", { id: name, name }, message), data: { isCancelled: true } });

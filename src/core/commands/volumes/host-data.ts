@@ -1,10 +1,10 @@
 // Follows the data that davit cannot copy, in a host's folder or an image's VOLUME, when its host is replaced or a Compose
 // file gives it a name. Pure.
 
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { folderPinsOf, nodeOfPin } from "../../facts/volumes/host-folders.ts";
 import { imageVolumePinsOf } from "../../facts/volumes/image-volumes.ts";
-import { knownFoldersOf, knownFoldersOn, withKnownFolders } from "../../facts/volumes/known-folders.ts";
+import { knownFoldersOf, knownFoldersOn, saveKnownFolders } from "../../facts/volumes/known-folders.ts";
+import { replaceList } from "../../model/lists.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
 import { isTemporaryPath } from "../../model/volumes/known-folder.ts";
 import type { FolderPin, ImageVolumePin } from "../../model/volumes/volume-pin.ts";
@@ -16,11 +16,10 @@ import { makeCurrent } from "../../volumes/make-current.ts";
 export function passImageVolumesTo(state: State, node: Node, oldId?: string): readonly Change[] {
   const pins = imageVolumePinsOf(state);
   const waiting = pins.filter((pin) => waitsFor(state, pin, node, oldId));
-  if (waiting.length === 0) return [];
   const imageVolumePins = pins.map((pin) =>
     waiting.includes(pin) ? { ...pin, ...placeOf(node), isHostReplaced: true as const } : pin,
   );
-  return [putCluster({ ...clusterOf(state), imageVolumePins })];
+  return replaceList(state, "imageVolumePin", imageVolumePins);
 }
 
 /**
@@ -41,10 +40,9 @@ export function passFoldersTo(
   const unknown = [...new Set(lasting)]
     .filter((path) => ![...known, ...knownFoldersOn(state, node)].some((folder) => folder.path === path))
     .map((path) => ({ ...place, path, directory: "" }));
-  if (waiting.length + known.length + unknown.length === 0) return [];
   const folders = knownFoldersOf(state).map((folder) => (known.includes(folder) ? { ...folder, ...place } : folder));
   const folderPins = folderPinsOf(state).map((pin) => (waiting.includes(pin) ? { ...pin, ...placeOf(node) } : pin));
-  return [putCluster(withKnownFolders({ ...clusterOf(state), folderPins }, [...folders, ...unknown]))];
+  return [...replaceList(state, "folderPin", folderPins), ...saveKnownFolders(state, [...folders, ...unknown])];
 }
 
 /** Whether the pin is that of the node `oldId`, or else of a removed node with the name of `node`. */

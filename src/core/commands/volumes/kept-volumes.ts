@@ -1,15 +1,16 @@
 // Remembers the volumes that were removed while their data stayed on the nodes. A later volume with the same name gets
 // that data: its services start on that node, or wait for it. Pure.
 
-import { clusterOf, nodeName } from "../../facts/nodes/nodes.ts";
+import { nodeName } from "../../facts/nodes/nodes.ts";
 import { hasRecordedData } from "../../facts/volumes/blocked-volumes.ts";
 import { holdersOf, pinOf } from "../../facts/volumes/copies.ts";
 import { mountedVolumeName } from "../../facts/volumes/per-replica-volumes.ts";
 import { keptDataOf, volumeExists, hasDriverSettings } from "../../facts/volumes/removed-volumes.ts";
+import { listOf, putEntry } from "../../model/lists.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import { type ServiceSpec, isNodeLocalVolume } from "../../model/services/service-spec.ts";
 import type { RemovedVolumeWithData } from "../../model/volumes/volume-pin.ts";
-import { findCluster, type State } from "../../model/world.ts";
+import type { State } from "../../model/world.ts";
 import { type Inventories, isMissingOnNode } from "../../volumes/inventory.ts";
 
 /** `state` must be the state from before the volumes were removed. */
@@ -24,10 +25,7 @@ export function recordRemovedVolumesWithData(state: State, volumes: readonly Vol
       ? []
       : { name, ...owner, ...driver, ...(wasResetToEmpty && { wasResetToEmpty }), nodeIds };
   });
-  if (added.length === 0) return [];
-  const cluster = clusterOf(state);
-  const others = (cluster.removedVolumesWithData ?? []).filter(({ name }) => !added.some((kept) => kept.name === name));
-  return [{ op: "put", kind: "cluster", record: { ...cluster, removedVolumesWithData: [...others, ...added] } }];
+  return added.map((volume) => putEntry("removedVolume", volume));
 }
 
 /** Returns the removed volumes whose data may still exist, until a new volume of that name has got its node. */
@@ -36,7 +34,7 @@ export function remainingRemovedVolumesWithData(
   inventories: Inventories,
 ): readonly RemovedVolumeWithData[] {
   const needsNode = (volume: Volume): boolean => isNodeLocalVolume(volume) && !hasRecordedData(state, volume.id);
-  return (clusterOf(state).removedVolumesWithData ?? []).filter(
+  return listOf(state, "removedVolume").filter(
     ({ name, nodeIds }) =>
       ![...state.volume.values()].some((volume) => volume.name === name && !needsNode(volume)) &&
       nodeIds.some((id) => state.node.has(id) && !isMissingOnNode(inventories, id, name)),
@@ -45,7 +43,7 @@ export function remainingRemovedVolumesWithData(
 
 /** Returns the names of the nodes with kept data under this name, or under the name of one of its per-replica volumes. */
 export function nodesWithKeptData(state: State, name: string): readonly string[] {
-  const matches = (findCluster(state)?.removedVolumesWithData ?? []).filter((kept) =>
+  const matches = listOf(state, "removedVolume").filter((kept) =>
     [kept.name, kept.name.replace(/\.\d+$/, "")].includes(name),
   );
   return [...new Set(matches.flatMap(({ nodeIds }) => nodeIds))].map((id) => nodeName(state, id));
@@ -61,7 +59,7 @@ export function keptDataWarning(state: State, name: string): string | undefined 
 
 /** Returns the warnings for the per-replica volumes that the service creates with this number of replicas. */
 export function keptReplicaDataWarnings(state: State, { template }: ServiceSpec, replicas: number): readonly string[] {
-  return (findCluster(state)?.removedVolumesWithData ?? []).flatMap(({ name }) => {
+  return listOf(state, "removedVolume").flatMap(({ name }) => {
     const slot = Number(/\.(\d+)$/.exec(name)?.[1]);
     const isNeeded = template.container.mounts.some(
       (mount) =>

@@ -13,6 +13,7 @@ import { hasUnfinishedMove } from "../../facts/volumes/staging-volumes.ts";
 import { volumeReplicaOf } from "../../facts/volumes/volume-replicas.ts";
 import { jobsDelayingTransfer, tasksUsingTransfer, transferOf } from "../../facts/volumes/volume-transfers.ts";
 import { isMountedByGlobalService } from "../../facts/volumes/volume-users.ts";
+import { putEntry } from "../../model/lists.ts";
 import type { EventDraft, Volume } from "../../model/records.ts";
 import type { VolumePin } from "../../model/volumes/volume-pin.ts";
 import type { UnfinishedMove, VolumeTransfer } from "../../model/volumes/volume-transfer.ts";
@@ -27,7 +28,6 @@ import { ChangeSet } from "../base/change-set.ts";
 import { eventOf, outcomeOf, unchanged, type Update } from "../base/command.ts";
 import { keepCompleted } from "./completed-services.ts";
 import { recordReplacedData } from "./replaced-data.ts";
-import { addUnfinishedMove } from "./unfinished-moves.ts";
 import { switchData } from "./volumes.ts";
 
 export type WorldOf = (state: State) => World;
@@ -285,7 +285,7 @@ export function endMoveAndKeepData(move: UnfinishedMove, reason: string): Update
   return (state) => {
     if (!state.volumeTransfer.has(move.id)) return unchanged(undefined);
     const outcome = cancelTransfer(move.id, reason)(state);
-    return { ...outcome, changes: [...outcome.changes, addUnfinishedMove(state, move)] };
+    return { ...outcome, changes: [...outcome.changes, putEntry("unfinishedMove", move)] };
   };
 }
 

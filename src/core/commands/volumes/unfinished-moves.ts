@@ -4,13 +4,12 @@
 // The first sync of a volume replica (a standby copy) is treated alike if its source node was given up. Pure.
 
 import { asId, type VolumeId } from "../../base/ids.ts";
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { copyOn, pinOf } from "../../facts/volumes/copies.ts";
 import { isAbandonedFirstCopy } from "../../facts/volumes/volume-replicas.ts";
 import { nodeSupports } from "../../model/features.ts";
+import { putEntry } from "../../model/lists.ts";
 import type { Change } from "../../model/records.ts";
 import type { UnfinishedMove } from "../../model/volumes/volume-transfer.ts";
-import type { State } from "../../model/world.ts";
 import { outcomeOf, unchanged, type Update } from "../base/command.ts";
 
 /**
@@ -29,23 +28,12 @@ export function endFirstCopyAndKeepData(id: VolumeId, nowMs: number): Update {
     const moveId = asId<"volumeTransfer">(`${Math.round(nowMs).toString(36)}${id}`);
     const changes: Change[] = [{ op: "delete", kind: "volumeReplica", id }];
     if (canKeep && volumeIds.length > 0)
-      changes.push(addUnfinishedMove(state, { id: moveId, volumeIds, to, staging: "copying" }));
+      changes.push(putEntry("unfinishedMove", { id: moveId, volumeIds, to, staging: "copying" }));
     return outcomeOf(undefined, changes);
   };
 }
 
-export function addUnfinishedMove(state: State, move: UnfinishedMove): Change {
-  const cluster = clusterOf(state);
-  const record = { ...cluster, unfinishedMoves: [...(cluster.unfinishedMoves ?? []), move] };
-  return putCluster(record);
-}
-
 /** Deletes the move's record. Call this once the data has become replaced data, or the target node was removed. */
 export function forgetUnfinishedMove(id: UnfinishedMove["id"]): Update {
-  return (state) => {
-    const { unfinishedMoves = [], ...cluster } = clusterOf(state);
-    const others = unfinishedMoves.filter((move) => move.id !== id);
-    const record = others.length === 0 ? cluster : { ...cluster, unfinishedMoves: others };
-    return outcomeOf(undefined, [putCluster(record)]);
-  };
+  return () => outcomeOf(undefined, [{ op: "delete", kind: "unfinishedMove", id }]);
 }

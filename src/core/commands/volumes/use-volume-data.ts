@@ -3,7 +3,7 @@
 
 import { DavitError } from "../../base/errors.ts";
 import { checkNoDataRollback } from "../../facts/cluster/data-rollbacks.ts";
-import { clusterOf, nodeName } from "../../facts/nodes/nodes.ts";
+import { nodeName } from "../../facts/nodes/nodes.ts";
 import { checkNotBlocked } from "../../facts/volumes/blocked-volumes.ts";
 import { dataNodesOf, isDataMissing, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { volumeReplicaOf } from "../../facts/volumes/volume-replicas.ts";
@@ -76,7 +76,7 @@ export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
       requestedVolume.originalName === undefined
         ? requestedVolume
         : findByNameOrId("volume", state.volume.values(), requestedVolume.originalName);
-    if (clusterOf(state).nodesUnreportedSinceRestore !== undefined) checkNotBlocked(state, volume, prefix);
+    if (state.restoreWait.size > 0) checkNotBlocked(state, volume, prefix);
     // If the services also mount a volume whose data was abandoned (`volume forget`), they cannot start on a node with
     // its old copy. So that volume switches to its old copy too.
     const volumes = volumesToSwitch(state, volume, node.id, requestedVolume === volume);

@@ -5,7 +5,6 @@ import { clearBackupRefusal, releaseBackupRepositories } from "../../backups/own
 import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
-import { clusterOf } from "../../facts/nodes/nodes.ts";
 import { hasReleasedResources, isKeptFromStarting, taskName } from "../../facts/services/tasks.ts";
 import { checkNotBlocked, hasRecordedData, unknownHostsThatMayHaveData } from "../../facts/volumes/blocked-volumes.ts";
 import {
@@ -235,7 +234,7 @@ export function abandonVolumeData(input: AbandonDataInput): Command<Volume> {
     // This command may override a block of the volume, except in two cases: some nodes have not reported their volumes
     // since the coordinator was restored, or an unknown host may have the data and the user has named no node.
     const needsNode = node === undefined && unknownHostsThatMayHaveData(state, volume).length > 0;
-    if (clusterOf(state).nodesUnreportedSinceRestore !== undefined || needsNode) checkNotBlocked(state, volume, prefix);
+    if (state.restoreWait.size > 0 || needsNode) checkNotBlocked(state, volume, prefix);
     if (node !== undefined && isSeparateDataOn(state, volume, node.id)) return abandonSeparateData(state, volume, node);
     if (node === undefined && isSharedWithGlobalService(state, volume) && tiedNodesOf(pin).some(isConnected))
       throw new DavitError(

@@ -1,6 +1,7 @@
 // Tells which confined tokens cover a stack. Such a token's owner may be a stranger, so some decisions treat those
 // stacks with more care. Pure.
 
+import { listOf } from "../../model/lists.ts";
 import type { ServiceVersion } from "../../model/records.ts";
 import { matchesStack } from "../../model/services/stack-name.ts";
 import type { State } from "../../model/world.ts";
@@ -38,7 +39,7 @@ export function confinedStacks(state: State): readonly string[] {
   // The tasks of a removed service may still be running.
   const specs = [...state.serviceVersion.values()].map(({ spec }) => spec);
   const records = [...specs, ...state.volume.values(), ...state.network.values(), ...state.secret.values()];
-  const leftData = [...state.cluster.values()].flatMap(({ removedVolumesWithData = [] }) => removedVolumesWithData);
+  const leftData = listOf(state, "removedVolume");
   const stacks = new Set(
     [...records, ...leftData, ...state.volumeDeletion.values()].flatMap(({ stack }) => stack ?? []),
   );

@@ -3,15 +3,19 @@
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { DataRollback } from "../../model/cluster/data-rollback.ts";
+import { listOf } from "../../model/lists.ts";
 import type { Volume } from "../../model/records.ts";
-import { findCluster, type State } from "../../model/world.ts";
+import type { State } from "../../model/world.ts";
 
-export function dataRollbacksOf(state: Pick<State, "cluster">): readonly DataRollback[] {
-  return findCluster(state)?.dataRollbacks ?? [];
+export function dataRollbacksOf(state: Pick<State, "dataRollback">): readonly DataRollback[] {
+  return listOf(state, "dataRollback");
 }
 
-export function dataRollbackOf(state: Pick<State, "cluster">, stack: string | undefined): DataRollback | undefined {
-  return dataRollbacksOf(state).find((one) => one.stack === stack);
+export function dataRollbackOf(
+  state: Pick<State, "dataRollback">,
+  stack: string | undefined,
+): DataRollback | undefined {
+  return state.dataRollback.get(stack ?? "")?.entry;
 }
 
 export function isUnfinished({ stage }: DataRollback): boolean {

@@ -28,7 +28,7 @@ type MeasuredKind =
   | "secretValue"
   | "configFile"
   | "image"
-  | "cluster";
+  | "namedConfig";
 export type MeasuredState = Pick<State, MeasuredKind | "node">;
 
 /** `history` is the size of all stored versions with their configs and secrets, and of the records of images. */

@@ -3,6 +3,7 @@
 
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId, VolumeId } from "../../base/ids.ts";
+import { listOf, restoreWaitOf } from "../../model/lists.ts";
 import type { Task, Volume } from "../../model/records.ts";
 import type { UnreportedHost, VolumePin } from "../../model/volumes/volume-pin.ts";
 import { findCluster, type State } from "../../model/world.ts";
@@ -39,9 +40,8 @@ export function hadGenerationOn(pin: VolumePin | undefined, nodeId: NodeId): boo
  * restored, or were removed since. The volume may have existed on them without the coordinator knowing.
  */
 export function unknownHostsThatMayHaveData(state: State, { id }: Volume): readonly string[] {
-  const cluster = findCluster(state);
-  if (cluster?.unreportedHosts === undefined || hasRecordedData(state, id)) return [];
-  return awaitedHostNames(cluster.unreportedHosts, id);
+  if (state.unreportedHost.size === 0 || hasRecordedData(state, id)) return [];
+  return awaitedHostNames(listOf(state, "unreportedHost"), id);
 }
 
 /** Returns the names of the hosts that are not nodes of the cluster, and may have data of the volume. */
@@ -58,7 +58,7 @@ export function removedHostNames(hosts: readonly UnreportedHost[], id: VolumeId)
 
 /** Returns the command for the first of these hosts that is no node, as the end of a sentence. */
 function addCommandNote(state: State, names: readonly string[]): string {
-  const host = findCluster(state)?.unreportedHosts?.find(
+  const host = listOf(state, "unreportedHost").find(
     ({ name, hasJoinedAfterBackup, wasRemoved }) => names.includes(name) && (hasJoinedAfterBackup ?? wasRemoved),
   );
   return host === undefined ? "" : `: ${addAgainCommand(host)}`;
@@ -69,8 +69,8 @@ function awaitedHostsOf(
   state: State,
   volume: Volume,
 ): { cause: keyof typeof AWAITED_TEXTS; names: readonly string[] } | undefined {
-  const [{ nodesUnreportedSinceRestore, unreportedHosts = [] } = {}] = state.cluster.values();
-  if (nodesUnreportedSinceRestore !== undefined) return { cause: "restore", names: nodesUnreportedSinceRestore };
+  const [wait, unreportedHosts] = [restoreWaitOf(state), listOf(state, "unreportedHost")];
+  if (wait !== undefined) return { cause: "restore", names: wait.nodeNames };
   if (unreportedHosts.length === 0) return undefined;
   const { conflict } = pinOf(state, volume.id);
   const isNew = conflict === undefined && !hasRecordedData(state, volume.id);

@@ -1,10 +1,11 @@
 // Tells which mounts of a service may hold its data, and which ones the services of a removed stack have had. Pure.
 
+import { listOf } from "../../model/lists.ts";
 import type { Service } from "../../model/records.ts";
 import type { BindMount, VolumeMount } from "../../model/services/mounts.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import { isTemporaryPath } from "../../model/volumes/known-folder.ts";
-import { findCluster, type State } from "../../model/world.ts";
+import type { State } from "../../model/world.ts";
 import { specOf } from "../services/current-version.ts";
 import { hostFoldersOf } from "./host-folders.ts";
 import { plainPath } from "./local-data.ts";
@@ -32,7 +33,7 @@ export function earlierMountsOf(state: State, stack: string): readonly EarlierMo
   const services = [...state.service.values()].filter((one) => one.stack === stack && one.oneOffSourceId === undefined);
   const mountsOf = (service: Service): readonly EarlierMount[] =>
     dataMountsOf(specOf(state, service)).map((mount) => ({ service: service.name, mount }));
-  const former = (findCluster(state)?.formerMounts ?? []).filter(
+  const former = listOf(state, "formerMounts").filter(
     (one) => one.stack === stack && !services.some(({ name }) => name === one.service),
   );
   return [

@@ -1,6 +1,7 @@
 // Tells which mounts of a host's folders hold a service's data, and to which nodes they tie a task. The planner notes
-// where each replica writes (`Cluster.folderPins`). These pins outlive their services, as the folders do. Pure.
+// where each replica writes. These pins outlive their services, as the folders do. Pure.
 
+import { listOf } from "../../model/lists.ts";
 import type { Node, NodeStatus, Service } from "../../model/records.ts";
 import type { Constraint, ServiceSpec, TaskTemplate } from "../../model/services/service-spec.ts";
 import type { FolderPin } from "../../model/volumes/volume-pin.ts";
@@ -56,8 +57,8 @@ export function mayAffectEachOther(state: State, a: string | undefined, b: strin
   return a === b || [a, b].every((stack) => confinedPatternsOf(state, stack).length === 0);
 }
 
-export function folderPinsOf({ cluster }: State): readonly FolderPin[] {
-  return cluster.values().next().value?.folderPins ?? [];
+export function folderPinsOf(state: State): readonly FolderPin[] {
+  return listOf(state, "folderPin");
 }
 
 /** All tasks of a job count as one replica, because each run is to find the files of the earlier ones. */

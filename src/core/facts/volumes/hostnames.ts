@@ -1,12 +1,13 @@
 // Decides the host name of a replica with data. Docker names each container after its ID, and programs such as RabbitMQ
 // find their data only under the name that wrote it. So the name is made from the service and the replica, and outlasts
-// even the cluster. A replica that already ran under another name keeps that one (`Cluster.keptHostnames`). Pure.
+// even the cluster. A replica that already ran under another name keeps that one. Pure.
 
 import type { LastingHostname } from "../../model/assignments.ts";
-import type { KeptHostname, Task } from "../../model/records.ts";
+import type { KeptHostname } from "../../model/lists.ts";
+import type { Task } from "../../model/records.ts";
 import { isProgram } from "../../model/services/program.ts";
 import { type ContainerSpec, isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
-import { findCluster, type State } from "../../model/world.ts";
+import type { State } from "../../model/world.ts";
 import type { Sidecar } from "../services/sidecars.ts";
 import { passesOnImageVolumes } from "./image-volumes.ts";
 import { localDataOf } from "./local-data.ts";
@@ -38,7 +39,7 @@ export function replicaOf(state: State, { slot, nodeId }: Task): string {
 }
 
 export function findKeptHostname(state: State, service: string, replica: string): KeptHostname | undefined {
-  return findCluster(state)?.keptHostnames?.find((kept) => kept.service === service && kept.replica === replica);
+  return state.keptHostname.get(`${service} ${replica}`)?.entry;
 }
 
 /** Returns the name that a container gets whose image declares these paths with VOLUME. */

@@ -3,6 +3,7 @@
 // ones, and a service with one replica waits for that node. Pure.
 
 import type { NodeId } from "../../base/ids.ts";
+import { listOf } from "../../model/lists.ts";
 import type { Task, TaskStatus } from "../../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 import type { ImageVolumePin } from "../../model/volumes/volume-pin.ts";
@@ -10,8 +11,8 @@ import { type State, versionKey } from "../../model/world.ts";
 import { needsStopFirst } from "../services/stop-first.ts";
 import { imagePathsOf, localDataOf, placeOf } from "./local-data.ts";
 
-export function imageVolumePinsOf({ cluster }: State): readonly ImageVolumePin[] {
-  return cluster.values().next().value?.imageVolumePins ?? [];
+export function imageVolumePinsOf(state: State): readonly ImageVolumePin[] {
+  return listOf(state, "imageVolumePin");
 }
 
 /** A global service has the slot 0, and a pin on each node. */

@@ -1,13 +1,14 @@
-// Tells which folders of a host a task must find again, and keeps the list of them (`Cluster.knownFolders`). The list is
+// Tells which folders of a host a task must find again, and keeps the list of them. The list is
 // outside the data, because a missing disk or a new host has lost whatever is stored beside it. Pure.
 
 import { deepEqual } from "../../base/canonical.ts";
 import { optionalField } from "../../base/optional-field.ts";
 import { quoteWord } from "../../base/shell-word.ts";
-import type { Cluster, Node } from "../../model/records.ts";
+import { listOf, replaceList } from "../../model/lists.ts";
+import type { Change, Node } from "../../model/records.ts";
 import type { ContainerSpec, VolumeSpec } from "../../model/services/service-spec.ts";
 import { isFolderGone, isTemporaryPath, type KnownFolder, type PlaceFacts } from "../../model/volumes/known-folder.ts";
-import { findCluster, type State } from "../../model/world.ts";
+import type { State } from "../../model/world.ts";
 import { isOnNetwork } from "./host-folders.ts";
 import { isSystemPath, plainPath } from "./local-data.ts";
 
@@ -39,7 +40,7 @@ export function boundPathOf({ o = "", device }: VolumeSpec["driverOpts"]): strin
 }
 
 export function knownFoldersOf(state: State): readonly KnownFolder[] {
-  return findCluster(state)?.knownFolders ?? [];
+  return listOf(state, "knownFolder");
 }
 
 export function knownFoldersOn(state: State, { id, name }: Pick<Node, "id" | "name">): readonly KnownFolder[] {
@@ -52,11 +53,11 @@ export function findKnownFolder(state: State, node: Node, path: string): KnownFo
   return knownFoldersOn(state, node).find((folder) => folder.path === path);
 }
 
-export function withKnownFolders({ knownFolders: _old, ...cluster }: Cluster, all: readonly KnownFolder[]): Cluster {
-  return all.length === 0 ? cluster : { ...cluster, knownFolders: all.slice(-MAX_KNOWN_FOLDERS) };
+export function saveKnownFolders(state: State, all: readonly KnownFolder[]): readonly Change[] {
+  return replaceList(state, "knownFolder", all.slice(-MAX_KNOWN_FOLDERS));
 }
 
-/** Returns the list after a node has looked at the folders in `uses`. It is the same list if nothing has changed. */
+/** Returns the list after a node has looked at the folders in `uses`. */
 export function knownFoldersAfterLook(
   state: State,
   node: Node,

@@ -5,7 +5,7 @@ import type { NodeId } from "../../base/ids.ts";
 import type { ServiceVersion, Volume } from "../../model/records.ts";
 import type { VolumeSpec } from "../../model/services/service-spec.ts";
 import type { RemovedVolumeWithData } from "../../model/volumes/volume-pin.ts";
-import { findCluster, type State, volumeByName } from "../../model/world.ts";
+import { type State, volumeByName } from "../../model/world.ts";
 import { holdersOf, nodesWith, pinOf } from "./copies.ts";
 
 /** Returns the name of a volume that the version mounts, and that has been removed. */
@@ -17,7 +17,7 @@ export function removedVolumeOf({ volume }: State, version: ServiceVersion | und
 
 /** Returns the record of the data that a removed volume of this name has left on nodes. */
 export function keptDataOf(state: State, name: string): RemovedVolumeWithData | undefined {
-  return findCluster(state)?.removedVolumesWithData?.find((kept) => kept.name === name);
+  return state.removedVolume.get(name)?.entry;
 }
 
 /**

@@ -3,9 +3,10 @@
 
 import { idSourceFrom, type NodeId, type VolumeId } from "../../base/ids.ts";
 import type { RollbackItem } from "../../model/cluster/data-rollback.ts";
+import { listOf } from "../../model/lists.ts";
 import { type StagingKind, stagingName } from "../../model/volumes/staging-volume.ts";
 import type { UnfinishedMove } from "../../model/volumes/volume-transfer.ts";
-import { findCluster, type State } from "../../model/world.ts";
+import type { State } from "../../model/world.ts";
 import { dataRollbacksOf, isUnfinished } from "../cluster/data-rollbacks.ts";
 
 /**
@@ -51,7 +52,7 @@ export function stagingNamesWithData(state: State, nodeId: NodeId): readonly str
 }
 
 export function unfinishedMovesOf(state: State): readonly UnfinishedMove[] {
-  return findCluster(state)?.unfinishedMoves ?? [];
+  return listOf(state, "unfinishedMove");
 }
 
 function unfinishedStagingNames(state: State, nodeId: NodeId): readonly string[] {

@@ -1,5 +1,4 @@
-// Defines a notification channel: a destination to which davit reports problems, or a URL that it pings. Channels are
-// stored in the cluster's record. Earlier releases preserve that field, so channels survive a downgrade. Pure.
+// Defines a notification channel: a destination to which davit reports problems, or a URL that it pings. Pure.
 
 import type { NotificationChannelKind } from "#contract/base/constants.ts";
 import type { WallMs } from "../../base/ids.ts";

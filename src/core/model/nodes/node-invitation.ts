@@ -1,5 +1,4 @@
-// Defines the record of an invitation, which lets one device join as an edge node. Invitations are a field of the
-// cluster's record. This file has only types and constants.
+// Defines the record of an invitation, which lets one device join as an edge node. It has only types and constants.
 
 import type { NodeId } from "../../base/ids.ts";
 

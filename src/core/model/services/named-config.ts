@@ -1,6 +1,7 @@
-// Defines named configs: files that are stored under a name before a service mounts them. They are a field of the
-// cluster's record, so a downgrade needs no migration. Their contents are `ConfigFile` records. Pure.
+// Defines named configs: files that are stored under a name before a service mounts them. Their contents
+// are `ConfigFile` records. Pure.
 
+import { byName } from "../../base/compare.ts";
 import type { WallMs } from "../../base/ids.ts";
 import type { Labels } from "./service-spec.ts";
 
@@ -19,12 +20,10 @@ export type NamedConfig = {
 };
 
 type ConfigRecords = {
-  readonly cluster: ReadonlyMap<string, { readonly namedConfigs?: readonly NamedConfig[] }>;
-  readonly configFile: ReadonlyMap<string, unknown>;
+  readonly namedConfig: ReadonlyMap<string, { readonly entry: NamedConfig }>;
 };
 
-/** Returns the configs, sorted by name. A config counts as removed if an earlier release has deleted its contents. */
+/** Returns the configs, sorted by name. */
 export function namedConfigsOf(state: ConfigRecords): readonly NamedConfig[] {
-  const [cluster] = state.cluster.values();
-  return (cluster?.namedConfigs ?? []).filter(({ file }) => state.configFile.has(file));
+  return Array.from(state.namedConfig.values(), ({ entry }) => entry).sort(byName);
 }

@@ -37,7 +37,7 @@ export function planDeployments({ steps, view }: PlanBuilder, state: State): voi
     if (changes.length === 0) continue;
     const events = [...outcomeEvents(stored, next), ...(change?.events ?? [])];
     steps.push({ kind: "deployment", stack, changes, events });
-    // The next step must see the cluster's record as this one leaves it.
+    // The next step must see the cluster's lists as this one leaves them.
     if (change !== undefined) return;
   }
 }

@@ -2,7 +2,6 @@
 // for tasks that an earlier release has placed, or that a restored coordinator has found. Pure.
 
 import { deepEqual } from "../../base/canonical.ts";
-import { clusterOf } from "../../facts/nodes/nodes.ts";
 import { tiesVolumes } from "../../facts/volumes/copies.ts";
 import {
   folderPinsOf,
@@ -11,6 +10,7 @@ import {
   pinSlotOf,
   writableHostFolders,
 } from "../../facts/volumes/host-folders.ts";
+import { replaceList } from "../../model/lists.ts";
 import type { Change, Service } from "../../model/records.ts";
 import type { FolderPin } from "../../model/volumes/volume-pin.ts";
 import type { State } from "../../model/world.ts";
@@ -58,5 +58,5 @@ export function saveFolderPins(state: State, pins: readonly FolderPin[]): readon
   );
   const expired = others.filter(({ service }) => !names.has(service)).slice(0, -MAX_PINS_OF_REMOVED_SERVICES);
   const folderPins = [...others, ...pins].filter((pin) => pin.paths.length > 0 && !expired.includes(pin));
-  return [{ op: "put", kind: "cluster", record: { ...clusterOf(state), folderPins } }];
+  return replaceList(state, "folderPin", folderPins);
 }

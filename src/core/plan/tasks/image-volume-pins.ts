@@ -2,8 +2,8 @@
 
 import { deepEqual } from "../../base/canonical.ts";
 import { returnableServices } from "../../facts/cluster/deployments.ts";
-import { clusterOf } from "../../facts/nodes/nodes.ts";
 import { findImageVolumePin, imageVolumePinsOf } from "../../facts/volumes/image-volumes.ts";
+import { replaceList } from "../../model/lists.ts";
 import type { Change } from "../../model/records.ts";
 import { MAX_IMAGE_VOLUMES } from "../../model/services/mounts.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
@@ -56,5 +56,5 @@ export function saveImageVolumePins(state: State, pins: readonly ImageVolumePin[
   );
   const mayRun = new Set([...state.service.keys(), ...returnableServices(state).map(({ id }) => id)]);
   const others = imageVolumePinsOf(state).filter((pin) => !replaced.has(pin) && mayRun.has(pin.serviceId));
-  return [{ op: "put", kind: "cluster", record: { ...clusterOf(state), imageVolumePins: [...others, ...pins] } }];
+  return replaceList(state, "imageVolumePin", [...others, ...pins]);
 }

@@ -1,10 +1,10 @@
 // Notes the host names of replicas with data that run under another name than davit would give them, as after an
 // upgrade from 0.4.0. The notes outlive their services, as the data does. Pure.
 
-import { clusterOf } from "../../facts/nodes/nodes.ts";
 import type { Sidecar } from "../../facts/services/sidecars.ts";
 import { findKeptHostname, hostnameFor, lastingHostnameOf, replicaOf } from "../../facts/volumes/hostnames.ts";
-import type { Change, KeptHostname } from "../../model/records.ts";
+import { type KeptHostname, listOf, replaceList } from "../../model/lists.ts";
+import type { Change } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import type { ServiceSnapshot } from "../view/service-snapshot.ts";
 
@@ -40,13 +40,11 @@ export function hostnamesToKeep(
 }
 
 export function saveKeptHostnames(state: State, names: readonly KeptHostname[]): readonly Change[] {
-  const cluster = clusterOf(state);
-  const { keptHostnames: earlier = [] } = cluster;
+  const earlier = listOf(state, "keptHostname");
   const services = new Set([...state.service.values()].map(({ name }) => name));
   const dropped = new Set([
     ...names.map(({ service, replica }) => findKeptHostname(state, service, replica)),
     ...earlier.filter(({ service }) => !services.has(service)).slice(0, -MAX_NAMES_OF_REMOVED_SERVICES),
   ]);
-  const keptHostnames = [...earlier.filter((kept) => !dropped.has(kept)), ...names];
-  return [{ op: "put", kind: "cluster", record: { ...cluster, keptHostnames } }];
+  return replaceList(state, "keptHostname", [...earlier.filter((kept) => !dropped.has(kept)), ...names]);
 }

@@ -6,12 +6,12 @@ import { assertNever } from "../../base/invariant.ts";
 import { withSkipIfCompleted } from "../../facts/services/completed-versions.ts";
 import { versionOutcomeChanges } from "../../facts/services/rollouts.ts";
 import { pinOf } from "../../facts/volumes/copies.ts";
+import type { KeptHostname } from "../../model/lists.ts";
 import type {
   Change,
   EventDraft,
   GenericResourceIds,
   HostPort,
-  KeptHostname,
   RecordKind,
   Service,
   StopCause,

@@ -5,7 +5,8 @@ import type { ServiceId } from "../../base/ids.ts";
 import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
 import { countedServices, networkRulesOf, reservationsOf, selectorOf } from "../../facts/stacks/stack-size.ts";
 import { formatAmount, limitOf, LIMITS } from "../../model/access/limits.ts";
-import { findCluster, type State } from "../../model/world.ts";
+import { listOf } from "../../model/lists.ts";
+import type { State } from "../../model/world.ts";
 
 /**
  * Returns the limit that would be exceeded if each job in `starting` got one more run, such as "2500 tasks". The limit
@@ -30,7 +31,7 @@ export function exceededTaskLimit(
       ...reservationsOf(services),
     };
     for (const name of ["tasks", "rules", "cpus", "memory"] as const) {
-      const limit = limitOf(findCluster(state)?.limits ?? [], name, scope);
+      const limit = limitOf(listOf(state, "limitSetting"), name, scope);
       if (amounts[name] > limit) return `${formatAmount(name, limit)} ${LIMITS[name].noun}`;
     }
   }

@@ -15,25 +15,18 @@ const DROPPED_KINDS = [
   "volumeTransfer",
   "volumeReplica",
   "volumePin",
+  "restoreWait",
+  "unreportedHost",
+  "removedVolume",
+  "stagingLeftover",
+  "unfinishedMove",
+  "dataRollback",
+  "invitation",
 ] as const satisfies readonly RecordKind[];
 
-const DROPPED_FIELDS: readonly string[] = [
-  "clock",
-  "nodesUnreportedSinceRestore",
-  "deadInBackupNodeIds",
-  "unreportedHosts",
-  "restore",
-  "removedVolumesWithData",
-  "stagingLeftovers",
-  "unfinishedMoves",
-  "dataRollbacks",
-  "invitations",
-  "lostStandby",
-  "acceptsMissingWitness",
-] satisfies (keyof Cluster)[];
-
 export function withoutOldHosts(cluster: Cluster): Cluster {
-  return Object.fromEntries(Object.entries(cluster).filter(([field]) => !DROPPED_FIELDS.includes(field))) as Cluster;
+  const { clock: _clock, restore: _restore, lostStandby: _lost, acceptsMissingWitness: _accepts, ...rest } = cluster;
+  return rest;
 }
 
 /**

@@ -12,6 +12,7 @@ import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { dataNodesOf, pinOf } from "../../facts/volumes/copies.ts";
 import type { ClusterBackup, DataName, RepositorySettings } from "../../model/cluster/cluster-backup.ts";
 import type { Rebuild, RebuildItem } from "../../model/cluster/rebuild.ts";
+import { listOf, replaceList } from "../../model/lists.ts";
 import type { Cluster, Node } from "../../model/records.ts";
 import type { FolderPin } from "../../model/volumes/volume-pin.ts";
 import { type State, volumeByName } from "../../model/world.ts";
@@ -107,22 +108,22 @@ function takePlaces(state: State, changeSet: ChangeSet, rebuild: Rebuild): Clust
       putPin(node === undefined ? pin : makeCurrent(pin, [node.id], { kind: "placed", by: "tying" })),
     );
   }
-  const moved = <Pin extends FolderPin>(pins: readonly Pin[] = []): readonly Pin[] =>
+  const moved = <Pin extends FolderPin>(pins: readonly Pin[]): readonly Pin[] =>
     pins.flatMap((pin) => {
       const node = successorByName(pin.nodeName);
       return node === undefined || pin.slot === 0
         ? []
         : { ...pin, nodeId: node.id, nodeName: node.name, hostKey: node.hostKey };
     });
-  // The rebuild brings the folders back, and has its own list of those that it cannot.
-  const { folderPins, imageVolumePins, knownFolders: _known, backup, ...cluster } = clusterOf(state);
+  changeSet.addChanges([
+    ...replaceList(state, "folderPin", moved(listOf(state, "folderPin"))),
+    ...replaceList(state, "imageVolumePin", moved(listOf(state, "imageVolumePin"))),
+    // The rebuild brings the folders back, and has its own list of those that it cannot.
+    ...replaceList(state, "knownFolder", []),
+  ]);
+  const { backup, ...cluster } = clusterOf(state);
   const renamed = backup && withNodeNames(backup, (name) => successorByName(name)?.name ?? name);
-  return {
-    ...cluster,
-    folderPins: moved(folderPins),
-    imageVolumePins: moved(imageVolumePins),
-    ...(renamed && { backup: renamed }),
-  };
+  return { ...cluster, ...(renamed && { backup: renamed }) };
 }
 
 function isAwaitedVolume({ items }: Rebuild, name: string): boolean {

@@ -1,21 +1,17 @@
 // Tests what commands say and do while a volume is on hold.
 
 import { expect, test } from "vitest";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { deploy } from "#test/api/serving.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { setList } from "#test/set-list.ts";
 import { Harness } from "../../harness.ts";
 import { N1, N2, serveShop } from "../../served-shop.ts";
 
 test("when new volumes are waiting for a host that a restored coordinator does not know, `node confirm-dead` ends their wait", async () => {
   const { backend, client } = await serveShop();
   const { state } = backend.model;
-  const cluster = clusterOf(state);
-  state.cluster.set(cluster.id, {
-    ...cluster,
-    unreportedHosts: [{ name: "n9", host: "10.0.0.9", hasJoinedAfterBackup: true }],
-  });
+  setList(state, "unreportedHost", [{ name: "n9", host: "10.0.0.9", hasJoinedAfterBackup: true }]);
   await deploy(client, stackOf("blog", [serviceOf("blog", "db", { replicas: 1, volume: "blog_data" })]));
   const cli = new Harness({ client });
   await cli.run("status");

@@ -1,12 +1,12 @@
 // Tests what `node drain` and `node rm` say about the data on a node, and when they refuse to delete it.
 
 import { expect, test } from "vitest";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { nextLineage } from "#core/model/volumes/data-history.ts";
 import { recoveryAdvice } from "#core/volumes/data-advice.ts";
 import { deploy } from "#test/api/serving.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { setList } from "#test/set-list.ts";
 import { Harness } from "../../harness.ts";
 import { N1, N2, serveShop } from "../../served-shop.ts";
 
@@ -62,9 +62,9 @@ test("`node rm --volumes` lists the unused volume data that it would delete, and
 
 test("`node rm --volumes` is refused while a restored coordinator does not know which node has a volume's newest data", async () => {
   const { backend, client, id } = await serveShop();
-  const { cluster, volumePin, node } = backend.model.state;
+  const { volumePin, node } = backend.model.state;
   volumePin.set(id, pinFrom({ id, nodeIds: [N1] }));
-  for (const record of cluster.values()) cluster.set(record.id, { ...record, nodesUnreportedSinceRestore: ["n1"] });
+  setList(backend.model.state, "restoreWait", [{ nodeNames: ["n1"], deadNodeIds: [] }]);
   const cli = new Harness({ client });
   expect(await cli.run("node", "rm", "n2", "--volumes", "--yes")).not.toBe(0);
   expect([node.size, cli.stderr]).toEqual([2, expect.stringContaining("it may have a copy of shop_data")]);
@@ -144,9 +144,8 @@ test("`node rm` names the old copies that stay on the node's host", async () => 
 
 test("`node rm` warns that volumes go on waiting for a node that has not answered since a restore", async () => {
   const { backend, client } = await serveShop();
-  const cluster = clusterOf(backend.model.state);
   backend.model.lose(N2);
-  backend.model.state.cluster.set(cluster.id, { ...cluster, nodesUnreportedSinceRestore: ["n2"] });
+  setList(backend.model.state, "restoreWait", [{ nodeNames: ["n2"], deadNodeIds: [] }]);
   const cli = new Harness({ client, answers: ["n"] });
   await cli.run("node", "rm", "n2", "--force");
   expect(cli.stderr).toMatch(/n2 may have the newest data of shop_data.*confirm-dead n2/);

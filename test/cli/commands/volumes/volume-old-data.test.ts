@@ -3,20 +3,19 @@
 import { expect, test, vi } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { copyRisks } from "#core/volumes/data-risk.ts";
 import { selectForPrune } from "#core/volumes/prune-selection.ts";
 import { deploy } from "#test/api/serving.ts";
 import { listsOf, pinFrom } from "#test/fakes/pins.ts";
+import { setList } from "#test/set-list.ts";
 import { Harness } from "../../harness.ts";
 import { N1, N2, serveShop, SHOP } from "../../served-shop.ts";
 
 test("`volume ls` lists partial data that waits for its deletion on a node that is down", async () => {
   const { backend, client } = await serveShop();
   const { state } = backend.model;
-  const cluster = clusterOf(state);
   const stagingLeftovers = [{ nodeId: N2, name: "davit-incoming-v1", sinceMs: 0 }];
-  state.cluster.set(cluster.id, { ...cluster, stagingLeftovers });
+  setList(state, "stagingLeftover", stagingLeftovers);
   const cli = new Harness({ client });
   await cli.run("volume", "ls");
   expect(cli.stderr).not.toContain("partial data");

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createClient } from "#client/client.ts";
-import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { listOf } from "#core/model/lists.ts";
 import { serve } from "#test/api/serving.ts";
 import { Harness, type HarnessOptions } from "../../harness.ts";
 
@@ -43,10 +43,7 @@ async function setUp() {
     write(`${folder}/compose.yaml`, text);
     return (await davit(folder, "deploy -d", options)).code;
   };
-  const forgetProjects = (): void => {
-    const { stackProjects: _projects, ...cluster } = clusterOf(backend.model.state);
-    backend.model.state.cluster.set(cluster.id, cluster);
-  };
+  const forgetProjects = (): void => backend.model.state.stackProject.clear();
   return { backend, client, url, root, write, setRemotes, davit, deploy, forgetProjects };
 }
 
@@ -136,7 +133,7 @@ test.each([
   setRemotes("job-1", { origin: second });
   await deploy("shop/docker");
   expect(await deploy("job-1/docker", composeFile({ app: "renamed" }))).toBe(0);
-  expect(JSON.stringify(clusterOf(backend.model.state).stackProjects)).not.toContain("s3cret");
+  expect(JSON.stringify(listOf(backend.model.state, "stackProject"))).not.toContain("s3cret");
 });
 
 test("forks are one project, but two folders of a repository and two repositories from one template are not", async () => {

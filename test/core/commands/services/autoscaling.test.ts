@@ -1,7 +1,6 @@
 // Tests how deployments, limits, sleep and the commands of users treat a service that scales with its load.
 
 import { expect, test } from "vitest";
-import { asId } from "#core/base/ids.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { applyScalingChanges } from "#core/commands/services/autoscaling.ts";
 import { scaleDownIdle, servicesToWake, wakeServices } from "#core/commands/services/idle-scaling.ts";
@@ -19,6 +18,7 @@ import { usageView } from "#core/usage/usage-view.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { type ServiceChanges, serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { template } from "#test/fakes/world-model.ts";
+import { setList } from "#test/set-list.ts";
 
 const AUTOSCALE = { min: 1, max: 6, cpuCores: 0.5 };
 const DEMAND = { tasks: 5, signal: "cpu", load: 2.3, target: 0.5, windowMs: 30_000 } as const;
@@ -27,8 +27,7 @@ class Shop {
   readonly state = emptyState();
 
   constructor() {
-    const cluster = { id: asId<"cluster">("c"), name: "default", createdAtMs: 0, addressPool: "10.210.0.0/16" };
-    this.state.cluster.set(cluster.id, { ...cluster, limits: [{ values: { tasks: 10 } }] });
+    setList(this.state, "limitSetting", [{ values: { tasks: 10 } }]);
   }
 
   get service(): Service {

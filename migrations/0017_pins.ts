@@ -1,5 +1,5 @@
-// Translates between a volume's list of copies and its stored form, which has a list of nodes for each property. That
-// form stays, because earlier releases must still be able to read the database. Pure.
+// Translates between a volume's list of copies and its form up to schema 16, which had a list of nodes for each
+// property. Pure.
 
 import type { NodeId } from "#core/base/ids.ts";
 import { withSetFields } from "#core/base/set-fields.ts";

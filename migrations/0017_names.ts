@@ -1,12 +1,19 @@
-// Lists the fields whose names in the database differ from their names in the code, as `nameInCode: "storedName"`. The
-// stored names never change, because earlier releases must still be able to read the database. Pure.
+// Lists the fields that had other names up to schema 16, as `nameInCode: "storedName"`. Pure.
 
 import { createNameTranslator, type NameTranslator, type SerializedNames } from "#core/base/serialized-names.ts";
+import type { NotificationChannel } from "#core/model/cluster/notification-channel.ts";
 import type { RecordKind, RecordKinds } from "#core/model/records.ts";
-import type { VolumePin } from "#core/model/volumes/volume-pin.ts";
-import { parsePin, serializePin, type StoredPin } from "./stored-pins.ts";
+import type { UnreportedHost, VolumePin } from "#core/model/volumes/volume-pin.ts";
+import { parsePin, serializePin, type StoredPin } from "./0017_pins.ts";
 
-const STORED_NAMES: { readonly [Kind in RecordKind]?: SerializedNames<RecordKinds[Kind]> } = {
+type OldCluster = Record<"nodesUnreportedSinceRestore" | "deadInBackupNodeIds" | "removedVolumesWithData", unknown> & {
+  readonly unreportedHosts: UnreportedHost;
+  readonly notificationChannels: NotificationChannel;
+};
+type OldKinds = Omit<RecordKinds, "cluster"> & { readonly cluster: OldCluster };
+type Row = { readonly id: string };
+
+const STORED_NAMES: { readonly [Kind in RecordKind]?: SerializedNames<OldKinds[Kind]> } = {
   cluster: {
     nodesUnreportedSinceRestore: "awaitedNodes",
     deadInBackupNodeIds: "formerlyDeadNodeIds",
@@ -107,13 +114,12 @@ const TRANSLATORS = new Map<string, NameTranslator<unknown>>(
   Object.entries(STORED_NAMES).map(([kind, names]) => [kind, createNameTranslator<unknown>(names)]),
 );
 
-export function serializeRecord<Kind extends RecordKind>(kind: Kind, record: RecordKinds[Kind]): string {
-  if (kind === "volumePin") return JSON.stringify(serializePin(record as VolumePin));
-  return JSON.stringify(TRANSLATORS.get(kind)?.toSerialized(record) ?? record);
+export function toOldNames(kind: RecordKind, record: Row): Row {
+  if (kind === "volumePin") return serializePin(record as VolumePin);
+  return (TRANSLATORS.get(kind)?.toSerialized(record) ?? record) as Row;
 }
 
-export function parseRecord<Kind extends RecordKind>(kind: Kind, text: string): RecordKinds[Kind] {
-  const json: unknown = JSON.parse(text);
-  if (kind === "volumePin") return parsePin(json as StoredPin) as RecordKinds[Kind];
-  return (TRANSLATORS.get(kind)?.fromSerialized(json) ?? json) as RecordKinds[Kind];
+export function fromOldNames(kind: RecordKind, stored: Row): Row {
+  if (kind === "volumePin") return parsePin(stored as StoredPin);
+  return (TRANSLATORS.get(kind)?.fromSerialized(stored) ?? stored) as Row;
 }
