@@ -43,12 +43,7 @@ test("an edit arrives beside more data than davit reads of a volume, and little 
   );
   for (const version of ["2", "3"]) {
     site.write("app/index.php", page(version));
-    const [startMs, sinceSeconds] = [performance.now(), Date.now() / 1_000];
     const output = await site.must(DEPLOY);
-    const tookMs = Math.round(performance.now() - startMs);
-    const events = `docker events --since ${sinceSeconds} --until 0s --filter label=davit.stack=heavy --filter event=die --filter event=start`;
-    const [endNs = 0, startNs = 0] = (await lab.on("n1", `${events} --format '{{.TimeNano}}'`)).split("\n").map(Number);
-    console.log(`one edit in 10,000 files: ${tookMs} ms, without a task for ${Math.round((startNs - endNs) / 1e6)} ms`);
     expect(output).not.toMatch(ALARM);
     expect(Number(/([\d.]+) MiB sent/.exec(output)?.[1] ?? 0)).toBeLessThan(5);
     expect(await inTask("php index.php")).toBe(`${version};`);

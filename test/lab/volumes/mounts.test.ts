@@ -37,9 +37,9 @@ function projectOn(node: string) {
   for (const path of ["src/index", "settings", "large/small"]) write(path, "1");
   write("large/big", "x".repeat(2_000_000));
   chownSync(join(cwd, "large/big"), 33, 33);
-  const deploy = async (): Promise<string> => {
+  const deploy = async (expectedExitCode = 0): Promise<string> => {
     const { exitCode, stdout, stderr } = await coordinator.cli(["deploy"], { cwd });
-    expect(exitCode, stderr).toBe(0);
+    expect(exitCode, stderr).toBe(expectedExitCode);
     return stdout + stderr;
   };
   const env = { ...coordinator.environment, PATH: `${coordinator.dataDir}:${process.env["PATH"]}` };
@@ -47,7 +47,7 @@ function projectOn(node: string) {
 }
 
 test.each(["n1", "n2"])(
-  "on %s, files and nested folders are writable, and edits arrive until a task writes",
+  "on %s, files and nested folders are writable, and edits arrive beside what a task writes",
   async (node) => {
     const { write, deploy, paste } = projectOn(node);
     const app = `${node}_app`;
@@ -68,13 +68,14 @@ test.each(["n1", "n2"])(
     await inside(app, "touch", "/src/installed");
     await cluster.coordinator.must(["service", "restart", app]);
     for (const path of ["src/index", "settings"]) write(path, "3");
-    const refused = await deploy();
-    expect(refused).toContain("These files differ: index\n");
+    const refused = await deploy(4);
+    expect(refused).toContain("both you and a task have changed './settings'");
     expect(await read()).toBe("212");
-    for (const [command] of refused.matchAll(/(?<=with yours: ).*/g)) await paste(command);
+    for (const [command] of refused.matchAll(/(?<=run this first: ).*/g)) await paste(command);
+    await deploy();
     expect(await read()).toBe("332");
     expect(await inside(app, "ls", "/src")).toContain("installed");
-    expect(await deploy()).not.toContain("differ");
+    expect(await deploy()).toContain("nothing to change");
     await new LabStack(cluster, node).remove();
   },
 );

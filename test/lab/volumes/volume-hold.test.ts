@@ -39,7 +39,9 @@ test("a service waits for the host with a Docker volume from Compose, and gets i
   await lab.on("n2", `docker volume create moved_data && echo earlier > ${logOf("moved_data")}`);
   await lab.on("n2", `docker run -d --name old -v moved_data:/data ${stack.image("v1")}`);
   const db = database(stack, LOG_START);
-  expect((await stack.deploy({ db }, [], ["data"])).stderr).toContain("n2: container old uses volume moved_data");
+  expect((await stack.deploy({ db }, [], ["data"])).stderr).toContain(
+    "container old writes to volume moved_data on n2",
+  );
   await lab.on("n2", "docker rm -f old");
   const elsewhere = { ...db, deploy: { placement: { constraints: ["node.hostname != n2"] } } };
   expect((await stack.deploy({ db: elsewhere }, [], ["data"])).exitCode).not.toBe(0);
