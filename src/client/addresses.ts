@@ -87,7 +87,6 @@ async function findBestTransport(transports: readonly Transport[], { pause }: Fa
   const withoutNodes = new Set<Transport>();
   const checkHealth = async (transport: Transport): Promise<void> => {
     signal.throwIfAborted();
-    // Older coordinators omit `hasNodes`.
     const { hasNodes } = (await transport.json({ ...HEALTH_CHECK, signal })) as Partial<HealthView>;
     if (hasNodes !== false) return;
     withoutNodes.add(transport);

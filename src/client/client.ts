@@ -131,19 +131,6 @@ function backupReaderOf(transport: Transport): (name: string) => Promise<UpdateB
 }
 
 /**
- * Returns the result of a list request. A `not_found` error becomes an empty list, because a coordinator that runs
- * davit 0.1.0 lacks some list endpoints.
- */
-export async function listIfSupported<View>(request: Promise<readonly View[]>): Promise<readonly View[]> {
-  try {
-    return await request;
-  } catch (error) {
-    if (error instanceof DavitError && error.code === "not_found") return [];
-    throw error;
-  }
-}
-
-/**
  * Fills the pattern's placeholders from `values` and puts the other values in the query string. True is written as 1;
  * false and undefined are omitted.
  */

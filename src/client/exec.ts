@@ -144,7 +144,7 @@ class ExecFrameHandler {
   #buffered: Parameters<OutputListener>[] = [];
   readonly started = Promise.withResolvers<void>();
   readonly #errorPrefix: string;
-  /** Undefined until the first `ack` frame. Older coordinators send none. */
+  /** Undefined until the first `ack` frame. */
   #ackedBytes: number | undefined;
   #onAck: () => void = () => undefined;
   #isClosed = false;

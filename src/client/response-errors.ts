@@ -44,18 +44,12 @@ export function errorFromProblem(problem: Problem): DavitError {
   return new DavitError(problem.code, problem.detail, {
     kind: problem.kind,
     dangers: problem.dangers,
-    ...hintOf(problem),
+    hint: problem.hint,
     ...(problem.errors === undefined ? {} : { details: problem.errors.map(detailOf) }),
   });
 }
 
-/** Converts one detail of a problem document. `wayOut` is the old name of the `hint` field. */
-function detailOf({ wayOut, ...detail }: NonNullable<Problem["errors"]>[number]): ErrorDetail {
-  return { ...detail, ...hintOf({ ...detail, wayOut }) };
-}
-
-/** Returns the hint of an error. `wayOut` is the old name of that field; version 0.1.0 sends only `wayOut`. */
-function hintOf(source: { readonly hint?: string; readonly wayOut?: string | undefined }): { readonly hint?: string } {
-  const hint = source.hint ?? source.wayOut;
-  return hint === undefined ? {} : { hint };
+/** The API sends each hint a second time, as `wayOut`. */
+function detailOf({ wayOut: _hint, ...detail }: NonNullable<Problem["errors"]>[number]): ErrorDetail {
+  return detail;
 }

@@ -13,8 +13,7 @@ import { findIgnoredSettings } from "#core/commands/checks/ignored-settings.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { describeRecoveryKey } from "#core/model/cluster/state-backup.ts";
 import { servicePool } from "#core/model/network/subnets.ts";
-import type { NodeStateReport } from "#core/model/node-state-report.ts";
-import { DEFAULT_MESH_PORT, type Node } from "#core/model/records.ts";
+import { DEFAULT_MESH_PORT } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { BlobStore } from "#images/blob-store.ts";
@@ -42,7 +41,6 @@ import { THIS_MACHINE } from "./pair/hosts/machine.ts";
 import { PairMemberServer } from "./pair/hosts/member-host.ts";
 import { createSshPairNetwork } from "./pair/hosts/network.ts";
 import { PairMember, PlannedRestart } from "./pair/member.ts";
-import { readLegacyAgentState } from "./restore/legacy-agent.ts";
 import { createRestorer } from "./restore/restorer.ts";
 
 /** How long a failed start waits for the database to close. The limit is needed because the disk may hang. */
@@ -80,9 +78,8 @@ export function createDataRestorer(): Restorer {
     nextRunTime: createNextRunCalculator(),
     files: { open: (dataDir) => openStore({ dataDir, clock }), replace: replaceStoreData },
     openNodeConnections: (state, decryptValue) => {
-      const { links, ...ssh } = openSshConnections(state, decryptValue, { currentState: () => state, clock });
-      const readLegacyAgent = (node: Node): Promise<NodeStateReport> => readLegacyAgentState(ssh, node, process.env);
-      return { dialer: links, readLegacyAgentState: readLegacyAgent, close: () => links.close() };
+      const { links } = openSshConnections(state, decryptValue, { currentState: () => state, clock });
+      return { dialer: links, close: () => links.close() };
     },
   });
 }

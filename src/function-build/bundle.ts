@@ -25,8 +25,7 @@ import { findUnsupported, mayServe, messageAt, type SourceText } from "./unsuppo
 export type BundleResult = Bundle & {
   readonly sources: readonly string[];
   /**
-   * True if davit 0.2.0 could also deploy this function: it is a single file with a default export, and it fits into
-   * one bundle.
+   * True for a single file with a default export that fits into one bundle.
    */
   readonly isEarlierForm?: boolean;
   /** Says what runs, for a project that is sent as it is. */
@@ -127,7 +126,7 @@ async function bundleEntry(path: string, cwd: string, options: EntryOptions): Pr
     .filter((file) => SOURCE_FILE_PATTERN.test(file) && !file.includes("/node_modules/"))
     .map((file) => readSource(file, cwd));
   const unsupported = findUnsupported(ownSources, code);
-  // davit 0.2.0 deployed any file with a default export, so for such a file these are only warnings.
+  // Any single file with a default export can be deployed, so for such a file these are only warnings.
   const onlyWarns = !options.isFolder && exportNames.includes("default");
   if (!onlyWarns && unsupported.problems.length > 0) return refused(unsupported.problems);
   // The call that starts the server may be in a package that is left out.

@@ -38,7 +38,7 @@ export async function bundleWithFiles(path: string, cwd: string): Promise<Bundle
     (source) => readSource(source, cwd),
   );
   const writes = { places: texts.flatMap(findProjectWrites), areOutsideData: writesOutsideData(texts) };
-  // `isEarlierForm` means that davit 0.2.0 could deploy this program, so files come along only on request.
+  // With `isEarlierForm`, files come along only on request.
   const settings = { assets, writes, isEarlierForm: bundle.isEarlierForm === true };
   // If the packages are not uploaded as files, only the first bundle can run, because it contains them.
   const collect = (request: FileRequest): Collection => {

@@ -213,7 +213,7 @@ function collect({ root, server, own, written }: ServerProject, request: FileReq
   }
 }
 
-/** The loader does all that is special about a project, so the runtime of davit 0.3.0 can start it too. */
+/** The loader does all that is special about a project, so the runtime needs to know nothing of it. */
 function loaderCode(server: Server, isMain: boolean): string {
   const origin = server.framework?.originVariable;
   const port = `process.env.${RUNTIME_VARIABLES.localPort}`;

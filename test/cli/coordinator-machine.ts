@@ -30,11 +30,9 @@ export class CoordinatorMachine {
   running = hash("old");
   previous = "";
   isPreviousBroken = false;
-  startLimitInterval = "0";
-  /** The text of the last file that was written. */
-  writtenText = "";
   /** The format versions as the installed davit prints them. The first version of davit prints none. */
   formats = "";
+  previousFormats = "schema=16 protocol=11";
   readonly done: string[] = [];
 
   readonly host: CoordinatorHost = {
@@ -55,13 +53,13 @@ export class CoordinatorMachine {
       case "davit-look":
         return Object.entries({
           unit: this.unit,
-          startLimitInterval: this.startLimitInterval,
           binary: this.unit && "/usr/local/bin/davit",
           installed: this.installed,
           running: this.running,
           previous: this.previous && "yes",
           previousIsBroken: this.isPreviousBroken ? "yes" : "",
           installedFormats: this.formats,
+          previousFormats: this.previousFormats,
           package: this.package,
           memberNode: this.memberNode,
           free: this.freeKib,
@@ -80,12 +78,6 @@ export class CoordinatorMachine {
         this.previous = this.installed;
         this.installed = hash(gunzipSync(Buffer.from(options?.stdin ?? "")));
         this.done.push("upload");
-        return "";
-      case "davit-files":
-        this.writtenText = Buffer.from(String(options?.stdin).split(" ")[2] ?? "", "base64").toString();
-        return "";
-      case "daemon-reload":
-        if (this.writtenText.includes("[Unit]\nStartLimitIntervalSec=0\n")) this.startLimitInterval = "0";
         return "";
       case "restart":
       case "start":

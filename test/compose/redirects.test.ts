@@ -2,19 +2,14 @@
 
 import { expect, test } from "vitest";
 import { findIngressConflicts } from "#core/commands/checks/check-ingress.ts";
-import { serviceWarnings } from "#core/commands/warnings/deploy-warnings.ts";
-import { serve } from "#test/api/serving.ts";
 import { load, problems, web } from "./harness.ts";
 
 const withRoute = (keys: string): string => `x-davit: { ingress: [{ port: 80, ${keys} }] }`;
 const site = () => web(withRoute("host: a.test, redirect_from: [www.a.test], allow: [10.0.0.7]"));
 
-test("a redirect keeps the route's protection for older agents, and a deployment names those", async () => {
+test("a redirect keeps the route's protection", () => {
   const route = { host: "a.test", path: "/", port: 80, tls: "auto", allow: ["10.0.0.7"] };
   expect(site().ingress).toEqual([route, { ...route, host: "www.a.test", redirectTo: "a.test" }]);
-  const { backend } = await serve();
-  backend.model.useOldAgent(backend.model.node("old"));
-  expect(serviceWarnings(backend.world().state, [site()]).join()).toContain("old serves routes without redirect_from");
 });
 
 test("a redirect cannot take the host name of another stack", () => {

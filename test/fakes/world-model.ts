@@ -5,7 +5,7 @@ import { expect } from "vitest";
 import { asId, type IdSource, idSourceFrom, type NodeId, type TaskId } from "#core/base/ids.ts";
 import { leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { edgeLostAfterMs } from "#core/lease/leases.ts";
-import { FIRST_PROTOCOL } from "#core/model/features.ts";
+import { PREVIOUS_RELEASE } from "#core/model/features.ts";
 import { LEASE_MS } from "#core/model/nodes/lease.ts";
 import type { Availability, EdgeSettings, Node, NodeStatus, Service, Task, TaskStatus } from "#core/model/records.ts";
 import type { JobSpec } from "#core/model/services/job.ts";
@@ -212,8 +212,8 @@ export class WorldModel {
     return id;
   }
 
-  /** Gives the node an old agent, by default one that cannot prepare tasks. */
-  useOldAgent(id: NodeId, protocol = FIRST_PROTOCOL.preparation - 1): void {
+  /** Gives the node an old agent, by default an outdated one. */
+  useOldAgent(id: NodeId, protocol = PREVIOUS_RELEASE.protocol - 1): void {
     const status = this.state.nodeStatus.get(id);
     if (status !== undefined) this.state.nodeStatus.set(id, { ...status, protocol });
   }

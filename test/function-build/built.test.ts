@@ -5,9 +5,7 @@ import { join } from "node:path";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { runBuildScript } from "#cli/commands/functions/build-script.ts";
-import { loadFunction } from "#cli/commands/functions/load.ts";
 import { FILE_VARIABLES, WORKING_DIRECTORY } from "#core/model/functions/function-files.ts";
-import { findUnsupportedFeature } from "#core/protocol/agent-features.ts";
 import { prepareFunction } from "#function-build/prepare.ts";
 import { parseCommand } from "#function-build/start-command.ts";
 import { Harness } from "#test/cli/harness.ts";
@@ -263,18 +261,6 @@ test.each<[string, Files]>([
   const names = bundle?.project?.collectedEntries().map(({ path }) => path.replace(`${folder}/`, ""));
   expect(names?.filter((name) => name in files)).toEqual(["index.html"]);
   expect(said).toContain("keys are not sent");
-});
-
-test.each([
-  [1, false],
-  [201, true],
-])("whether a project of %d MiB needs agents after 0.3.0 is %s", async (mib, isLarge) => {
-  const cwd = writeProject({ ...PLAIN, film: "" });
-  truncateSync(join(cwd, "film"), mib * 2 ** 20);
-  const { stack } = await loadFunction(new Harness({ cwd }).context(), { name: "shop", path: cwd, flags: {} });
-  const lacks = (protocol: number) =>
-    stack.services.some(({ template }) => findUnsupportedFeature({ protocol }, template) !== undefined);
-  expect([lacks(8), lacks(9)]).toEqual([isLarge, false]);
 });
 
 test("with --data, a project that imports from data/ is bundled, or refused if it cannot be", async () => {

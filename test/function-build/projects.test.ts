@@ -3,7 +3,6 @@
 
 import { basename } from "node:path";
 import { expect, test } from "vitest";
-import { findUnsupportedFeature } from "#core/protocol/agent-features.ts";
 import { Harness } from "#test/cli/harness.ts";
 import { type Files, load, writeProject } from "#test/function/running.ts";
 
@@ -36,11 +35,10 @@ test.each([
   expect(said).toMatch(new RegExp(`the function's entry is \\S*${entry}`));
 });
 
-test("a folder's Wrangler file gives variables and a schedule, flags take precedence, and old agents get no task", async () => {
+test("a folder's Wrangler file gives variables and a schedule, and flags take precedence", async () => {
   const [service, job] = (await load(worker(WRANGLER), ".")).services;
   expect(service?.template.container.env["WORD"]).toBe("hello");
   expect(job?.job?.schedule?.cron).toBe("*/5 * * * *");
-  expect(service && findUnsupportedFeature({ protocol: 4 }, service.template)).toContain("Wrangler");
   const flags = { secret: ["WORD=word"], schedule: "@daily" };
   const [changed, changedJob] = (await load(worker(WRANGLER), ".", flags)).services;
   expect(changed?.template.container.env["WORD"]).toBeUndefined();

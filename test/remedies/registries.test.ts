@@ -75,7 +75,7 @@ test("the problem lasts while the registry is down, and ends when it takes the l
   expect(await problemsOf(serving)).toEqual([]);
 });
 
-test("a login that works on one node is accepted, and older agents refuse none", async () => {
+test("a login that works on one node is accepted, and a node that cannot check refuses none", async () => {
   const { backend } = await loggedIn();
   const checkWith = (answer: Parameters<typeof checkLogin>[1]["checkLogin"]) =>
     checkLogin(backend.model.world(), { checkLogin: answer }, { host: HOST, username: "ci", password: "x" });
@@ -84,6 +84,6 @@ test("a login that works on one node is accepted, and older agents refuse none",
   });
   expect(await checkWith(() => Promise.reject(new DavitError("not_found", "no such call")))).toEqual({
     kind: "unknown",
-    reason: "n1 needs davit upgrade",
+    reason: "no such call",
   });
 });

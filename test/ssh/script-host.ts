@@ -70,13 +70,3 @@ export class ScriptHost {
     return stdout.trim();
   }
 }
-
-/** A command that lists a directory's entries with their metadata and the hashes of the files. */
-export const LIST =
-  "find . -printf '%y %m %U %G %s %T@ %p %l\\n' | grep -v '^d' | sort; find . -type f -print0 | sort -z | xargs -0 -r sha256sum";
-
-/** Returns the script modified to kill itself before its command number `at`. */
-export function killedAt(argv: readonly string[], at: number): readonly string[] {
-  const trap = `davit_n=0; trap 'davit_n=$((davit_n + 1)); [ $davit_n != ${at} ] || kill -9 $$' DEBUG\n`;
-  return argv.map((word, index) => (index === 3 ? trap + word : word));
-}

@@ -1,6 +1,6 @@
 // Builds a function's working directory from its code bundle, its deployed files and its data volume. The directory is
 // either on the data volume, where writes persist, or in memory. In memory it is read-only, so that no write is lost
-// unnoticed. For compatibility it stays writable for a function that davit 0.2.0 could deploy, and the first write logs
+// unnoticed. For compatibility it stays writable for a single file with a default export, and the first write logs
 // a warning.
 
 import {
@@ -116,7 +116,7 @@ function createOnVolume(bundleFolder: string, files: string | undefined, data: s
   return folder;
 }
 
-/** The runtime of davit 0.3.0 made folders where a hidden build is now linked. What was written there is kept. */
+/** An old runtime has made folders where a hidden build is now linked. What was written there is kept. */
 function clearMirroredBuilds(files: string, folder: string, logError: LogError): void {
   for (const { name } of entriesOf(folder, "").filter((entry) => entry.isDirectory())) {
     if (!HIDDEN_BUILD.test(name) || !existsSync(join(files, name))) continue;

@@ -150,7 +150,7 @@ export interface Backend {
   storageStatus(): StorageStatus;
   /** Inspects an image in a node's container engine. */
   inspectImage(node: NodeId, request: InspectImageRequest): Promise<InspectImageResponse>;
-  /** Makes a node ask the image's registry for its digest. Rejects with `not_found` if its agent is too old. */
+  /** Makes a node ask the image's registry for its digest. */
   resolveImage(node: NodeId, image: string): Promise<ResolveImageResponse>;
   /** Makes a node remove the images that it does not need now and can fetch again. */
   evictImages(node: NodeId): Promise<void>;
@@ -206,7 +206,7 @@ export interface Backend {
     onLine: (line: TaskLogLine) => unknown,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Lists the logs that a node has. Rejects with `not_found` if its agent is too old. */
+  /** Lists the logs that a node has. */
   listLogs(id: NodeId, request: ListLogsRequest): Promise<ListLogsResponse>;
   /** Like `taskLogs`, but streams past lines of several logs, which the node filters and sorts. */
   readLogs(

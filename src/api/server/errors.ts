@@ -3,7 +3,7 @@
 
 import { HTTPException } from "hono/http-exception";
 import type { Problem } from "#contract/base/problem.ts";
-import { DavitError, DiskFullError, type ErrorCode, withLegacyHint } from "#core/base/errors.ts";
+import { DavitError, DiskFullError, type ErrorCode } from "#core/base/errors.ts";
 import type { Log } from "#ports/log.ts";
 
 const HTTP_STATUS_BY_CODE: Readonly<Record<ErrorCode, number>> = {
@@ -46,9 +46,9 @@ export function problemOf(error: DavitError, status: number = statusOf(error)): 
     code: error.code,
     ...(error.kind === undefined ? {} : { kind: error.kind }),
     detail: error.message,
-    ...(error.hint === undefined ? {} : withLegacyHint({ hint: error.hint })),
+    ...(error.hint === undefined ? {} : withWayOut({ hint: error.hint })),
     ...(error.dangers.length > 0 && { dangers: error.dangers.map(({ id = "", ...danger }) => ({ id, ...danger })) }),
-    ...(error.details.length === 0 ? {} : { errors: error.details.map(withLegacyHint) }),
+    ...(error.details.length === 0 ? {} : { errors: error.details.map(withWayOut) }),
   };
 }
 
@@ -76,4 +76,11 @@ export function asDavitError(thrown: unknown, log: Log): DavitError {
   return new DavitError("internal", "internal error of the coordinator", {
     hint: "see the coordinator's log for details. You can restart the coordinator: containers keep running",
   });
+}
+
+/** The manual promises each hint also as `wayOut`. */
+function withWayOut<Fields extends { readonly hint?: string | undefined }>(
+  fields: Fields,
+): Fields & { readonly wayOut?: string } {
+  return fields.hint === undefined ? fields : { ...fields, wayOut: fields.hint };
 }

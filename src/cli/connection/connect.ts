@@ -14,6 +14,7 @@ import type { SshFiles } from "#ssh/config/resolve.ts";
 import packageJson from "../../../package.json" with { type: "json" };
 import { readRelayKeys } from "./access-folder.ts";
 import type { Cluster } from "./choose-cluster.ts";
+import { withVersionCheck } from "./outdated-coordinator.ts";
 import type { Environment } from "./saved-contexts.ts";
 
 export type CoordinatorAddress =
@@ -87,7 +88,9 @@ export async function connectTo(
 ): Promise<DavitClient> {
   const { createClient } = await import("#client/client.ts");
   const targets = await Promise.all([address].flat().map((each) => targetOf(each, env, savedToken)));
-  return createClient(targets, { userAgent: `davit/${packageJson.version}`, person: personOf(env), onWait });
+  return withVersionCheck(
+    createClient(targets, { userAgent: `davit/${packageJson.version}`, person: personOf(env), onWait }),
+  );
 }
 
 function personOf(env: Environment): string | undefined {

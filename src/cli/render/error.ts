@@ -1,7 +1,7 @@
 // Formats errors as text or JSON. The text has the message, one line for each detail, and a hint. Pure.
 
 import { dangersOf } from "#core/base/dangers.ts";
-import { DavitError, type ErrorDetail, reasonOf, withLegacyHint } from "#core/base/errors.ts";
+import { DavitError, type ErrorDetail, reasonOf } from "#core/base/errors.ts";
 import { sanitize, toSafeJson } from "../base/sanitize.ts";
 import { wrapLines } from "../base/wrap.ts";
 
@@ -38,14 +38,14 @@ function renderDetail({ at, where, message, hint }: ErrorDetail): string {
 export function renderErrorAsJson(error: unknown): string {
   const data =
     error instanceof DavitError
-      ? withLegacyHint({
+      ? {
           code: error.code,
           kind: error.kind,
           message: error.message,
           hint: error.hint,
-          details: error.details.map(withLegacyHint),
+          details: error.details,
           ...(error.dangers.length > 0 && { dangers: error.dangers }),
-        })
+        }
       : { code: "internal", message: reasonOf(error), details: [] };
   return toSafeJson({ error: data }, 2);
 }

@@ -47,8 +47,7 @@ type LocalFolder = Omit<LocalMount, "mustExist"> & {
 export type DeployedPaths = {
   /** `volume` is the name of the declared volume whose `device` is this folder. A volume with that name also counts. */
   readonly hasVolume: (folder: string, volume?: string) => boolean;
-  /** Absent for a coordinator before davit 0.4.0. */
-  readonly paths?: LocalPathsView;
+  readonly paths: LocalPathsView;
 };
 
 /** One mount of a local path. `needsSeveralNodes` is set if a volume would take away its service's spread or overlap. */
@@ -138,7 +137,7 @@ export class LocalMounts {
       case "missing":
         if (mustExist)
           return reader.reportProblem(at, keyPath, `'${source}' does not exist, and create_host_path is false`);
-        if (this.#input.deployed?.paths?.files.includes(localFolder.folder))
+        if (this.#input.deployed?.paths.files.includes(localFolder.folder))
           return this.#mountFile(localFolder, content);
         return this.#mountFolder(localFolder, undefined);
       case "directory":
@@ -162,15 +161,15 @@ export class LocalMounts {
       return "a service that mounts it runs several tasks at once, or is a program";
     if (sources.filter(({ hasPlacement }) => hasPlacement).length > 1)
       return "its services have placement rules of their own";
-    if (this.#input.deployed?.paths?.supportsSubpaths !== true)
-      return "that needs davit 0.4.0 on all nodes, and in a confined stack Docker 26";
+    if (this.#input.deployed?.paths.supportsSubpaths !== true)
+      return "a confined stack needs Docker 26 on all nodes for that";
     return this.#isDeployedAsCopy(path) ? "it was deployed so, which davit deploy --force-recreate changes" : undefined;
   }
 
   #isFileInVolume({ at, keyPath, source, folder, readOnly }: LocalFolder): boolean {
     const { reader, deployed } = this.#input;
     if (deployed === undefined || !this.#isWritable(folder)) return false;
-    if (deployed.paths?.files.includes(folder) === true && !this.#isDeployedAsCopy(folder)) return true;
+    if (deployed.paths.files.includes(folder) && !this.#isDeployedAsCopy(folder)) return true;
     const obstacle = this.#joinsSeparateData(folder)
       ? "its services have separate data, which may be on different nodes"
       : this.#obstacleToSharing(folder, folder);
@@ -241,7 +240,7 @@ export class LocalMounts {
     });
     if (isLinked) return undefined;
     const hasOwnVolume = isWritable && deployed.hasVolume(folder);
-    if (isWritable && !hasOwnVolume && deployed.paths !== undefined && deployed.hasVolume(outer)) return outer;
+    if (isWritable && !hasOwnVolume && deployed.hasVolume(outer)) return outer;
     if (!this.#isWritable(outer)) return undefined;
     const obstacle = hasOwnVolume ? "it already has a volume of its own" : this.#obstacleToSharing(folder, outer);
     if (obstacle === undefined) return outer;
@@ -263,13 +262,7 @@ export class LocalMounts {
     if (this.#volumes.has(folder)) return this.#mountVolume(mount, NO_FILES);
     const hasVolume = deployed?.hasVolume(folder, mount.volume?.name) === true;
     const small: FolderContents = contents?.() ?? { kind: "ok", entries: [], skippedPaths: [] };
-    const isOlderCluster = deployed !== undefined && deployed.paths === undefined;
-    const large = small.kind === "tooLarge" && !isOlderCluster ? small.listLarge?.() : undefined;
-    if (hasVolume && isOlderCluster) {
-      const warning = `changes of '${source}' do not reach its volume, because that needs davit upgrade`;
-      reader.reportWarning(at, keyPath, warning);
-      return this.#mountVolume(mount, NO_FILES);
-    }
+    const large = small.kind === "tooLarge" ? small.listLarge?.() : undefined;
     if (hasVolume && small.kind !== "ok" && large?.kind !== "ok") {
       const { entries = [], unreadPaths = [""] } = small.listPart?.() ?? {};
       const directory = absolutePath(folder, this.#input.directory, this.#input.home);
@@ -288,7 +281,7 @@ export class LocalMounts {
         message: `'${source}' ${contents === undefined ? "does not exist" : "is empty"}, so its volume is empty at the first deploy${fileHint(target)}`,
         ...(!FILE_NAME.test(target) && { emptyFolder: source }),
       });
-    const root = small.kind === "ok" && !hasVolume && deployed?.paths !== undefined ? small.emptyRoot : undefined;
+    const root = small.kind === "ok" && !hasVolume && deployed !== undefined ? small.emptyRoot : undefined;
     // The user of this machine means nothing to other services, which need the owner that their image has there.
     const keepsOwner =
       root?.kind === "directory" && this.#sources.get(folder)?.some(({ canOwn }) => canOwn?.(root.uid ?? 0)) === true;
@@ -371,7 +364,7 @@ export class LocalMounts {
     if (initialContents === undefined) return undefined;
     const path = absolutePath(folder, directory, home);
     // A missing or empty folder, as in a fresh checkout, is no edit.
-    if (files.entries.some((entry) => entry.path !== FOLDER_ROOT) && deployed?.paths !== undefined)
+    if (files.entries.some((entry) => entry.path !== FOLDER_ROOT) && deployed !== undefined)
       this.writableFolders.push({ ...files, path: folder, directory: isFile ? posix.dirname(path) : path });
     const device = findDevice(this.devices, folder);
     const name = declaredVolume?.name ?? nameVolume(this.#input, folder, folder, device?.name);

@@ -5,13 +5,8 @@
 import { posix } from "node:path";
 import { FILE_VARIABLES, FILES_FOLDER, PACKAGES_FOLDER, WHOLE_FOLDER } from "#core/model/functions/function-files.ts";
 import type { Mount } from "#core/model/services/mounts.ts";
-import type { Labels, ServiceSpec } from "#core/model/services/service-spec.ts";
-import {
-  fileBytesOf,
-  type LocalEntry,
-  MAX_STORED_FOLDER_BYTES,
-  MAX_STORED_FOLDER_ENTRIES,
-} from "#core/model/volumes/stored-folder.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
+import type { LocalEntry } from "#core/model/volumes/stored-folder.ts";
 import { formatPathList } from "../resources/local-mounts.ts";
 import type { ServiceContext } from "../resources/service-context.ts";
 import { type ComposeNode, get, type MapNode, nonNull, type SourceLocation } from "../tree/node.ts";
@@ -84,10 +79,8 @@ export type FunctionProject = {
   readonly writes: { readonly places: readonly BundleMessage[]; readonly areOutsideData: boolean };
   /** The assets of a static site or of a Wrangler file. */
   readonly assets: AssetDefaults | undefined;
-  /** True if davit 0.2.0, which uploaded no files, could also deploy this function. */
+  /** True for a single file with a default export that fits into its bundle. It gets files only on request. */
   readonly isEarlierForm: boolean;
-  /** Nothing reads this variable. A deployed function keeps it as it is, so that an unchanged one keeps its tasks. */
-  readonly omissionMark?: Labels | undefined;
   /** Returns the warnings about settings with which the project's packages do not work. */
   readonly warningsFor?: (spec: ServiceSpec) => readonly string[];
   /** The default memory limit, if the project's framework needs more than the usual one. */
@@ -139,8 +132,7 @@ export function withFiles(
     ...project.asIs?.variables,
     ...container.env,
     [FILE_VARIABLES.files]: FILES_FOLDER,
-    ...(project.omissionMark ?? { [FILE_VARIABLES.omitsIgnored]: "public" }),
-    ...(project.asIs !== undefined && isLarge(entries) && { [FILE_VARIABLES.isLarge]: "1" }),
+    [FILE_VARIABLES.omitsIgnored]: "public",
     ...(assets === undefined ? {} : { [FILE_VARIABLES.assets]: assets }),
     ...(fallback === undefined ? {} : { [FILE_VARIABLES.fallback]: fallback }),
   };
@@ -159,10 +151,6 @@ export function withFiles(
 function isAsset({ assets, entries }: CollectedFiles, name: string): boolean {
   if (assets === undefined || name.startsWith("..")) return false;
   return entries.some(({ kind, path }) => kind === "file" && path === posix.join(assets, name));
-}
-
-function isLarge(entries: readonly LocalEntry[]): boolean {
-  return entries.length > MAX_STORED_FOLDER_ENTRIES || fileBytesOf(entries) > MAX_STORED_FOLDER_BYTES;
 }
 
 /** A project's packages are a folder of their own, so that an update of its code neither sends nor unpacks them. */

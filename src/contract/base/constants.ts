@@ -13,20 +13,20 @@ export const HEALTH_TIMING_FIELDS = ["intervalMs", "timeoutMs", "retries", "star
 export const MIN_HEALTH_DURATION_MS = 100;
 
 /**
- * The kinds of health checks and their fields. `since` is the first PROTOCOL_VERSION in which agents support the kind.
- * A kind with a port is probed over the network. Each kind also needs a parser (compose/x-davit/health.ts), an
- * implementation (workers/agent/tasks/probes.ts) and a Kubernetes mapping (kubernetes/pod/probes.ts).
+ * The kinds of health checks and their fields. A kind with a port is probed over the network. Each kind also needs a
+ * parser (compose/x-davit/health.ts), an implementation (workers/agent/tasks/probes.ts) and a Kubernetes mapping
+ * (kubernetes/pod/probes.ts).
  */
 export const PROBES = {
   /** The image's own HEALTHCHECK if it has one, and no check otherwise. */
-  image: { since: 1, fields: {} },
-  none: { since: 1, fields: {} },
-  command: { since: 1, fields: { argv: "texts" } },
-  shell: { since: 1, fields: { command: "text" } },
-  http: { since: 1, fields: { port: "count", path: "text" } },
-  tcp: { since: 1, fields: { port: "count" } },
+  image: { fields: {} },
+  none: { fields: {} },
+  command: { fields: { argv: "texts" } },
+  shell: { fields: { command: "text" } },
+  http: { fields: { port: "count", path: "text" } },
+  tcp: { fields: { port: "count" } },
   /** The standard gRPC health service. An empty `service` checks the server as a whole. */
-  grpc: { since: 3, fields: { port: "count", service: "text" } },
+  grpc: { fields: { port: "count", service: "text" } },
 } as const;
 
 /** Maximum size of a config. Larger files belong in an image or a volume. */

@@ -64,7 +64,7 @@ const eventSchema = z
     at: timestamp,
     type: text,
     subject: eventSubjectSchema,
-    /** The stack that the subject belongs to. Absent in events from before 0.3.0. */
+    /** The stack that the subject belongs to. Absent in the oldest stored events. */
     stack: optional(text),
     message: text,
     /**

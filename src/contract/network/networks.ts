@@ -14,7 +14,6 @@ const networkSchema = z
     stack: optional(text),
     driver: text,
     external: z.boolean(),
-    /** Coordinators before 0.3.0 omit this field and the next two. */
     internal: optional(z.boolean()),
     labels: optional(z.record(text, text)),
     createdAt: optional(timestamp),

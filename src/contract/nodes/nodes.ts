@@ -24,7 +24,7 @@ const nodeSchema = z
     name: text,
     address: text,
     availability,
-    /** `manager` if a user has promoted the node. Coordinators before 0.3.0 omit it. */
+    /** `manager` if a user has promoted the node. */
     role: optional(z.enum(NODE_ROLES)),
     /**
      * While no user has promoted a node, one worker meets the constraint `node.role == manager`. Set on that worker.
@@ -147,7 +147,7 @@ const peerCheckSchema = z
     verdict: z.enum(["good", "poor", "bad"]),
     /** The problem that was found. Empty if there is none. */
     problem: text,
-    /** What to do about the problem. Coordinators before 0.3.0 send only `wayOut`, which has the same text. */
+    /** What to do about the problem. The command line reads `wayOut`, which has the same text. */
     hint: optional(text),
     wayOut: text,
     /** The median round-trip time. Absent if no reply arrived. */

@@ -80,7 +80,7 @@ export const taskSchema = z
   .openapi("Task");
 export type TaskView = Infer<typeof taskSchema>;
 
-/** `service`, `taskId`, `attempt` and `version` are absent in access logs, and in responses of davit 0.2.0. */
+/** `service`, `taskId`, `attempt` and `version` are absent in access logs. */
 export type LogLine = {
   /** The task's name, such as `shop_web.1`. */
   readonly task: string;

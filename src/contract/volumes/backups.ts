@@ -129,7 +129,7 @@ const snapshotSchema = z
     isKept: optional(z.literal(true)),
     /** Set if the snapshot is part of a backup of the whole cluster. */
     isOfCluster: optional(z.literal(true)),
-    /** The number of the stack's newest deployment at that time. Absent for the backups of davit 0.5.0 or earlier. */
+    /** The number of the stack's newest deployment at that time. Absent if the backup does not record it. */
     deployment: optional(integer),
     /** The images that had last run on the data. */
     images: optional(z.array(text)),

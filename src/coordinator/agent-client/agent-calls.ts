@@ -28,9 +28,8 @@ const MEASURE_TIMEOUT_MS = 30_000;
 const IMAGE_TIMEOUT_MS = { inspect: 3_000, resolve: 7_000, evict: 25_000 } as const;
 
 export type AgentCalls = {
-  /** Rejects with `not_found` if the agent is too old. */
   inspectImage(node: Node, request: InspectImageRequest): Promise<InspectImageResponse>;
-  /** Makes the node ask the registry for the image's digest. Rejects with `not_found` if the agent is too old. */
+  /** Makes the node ask the registry for the image's digest. */
   resolveImage(node: Node, image: string): Promise<ResolveImageResponse>;
   evictImages(node: Node): Promise<void>;
   checkLogin(node: Node, request: CheckLoginRequest): Promise<LoginCheck>;
@@ -42,7 +41,6 @@ export type AgentCalls = {
     onLine: (line: AgentLogLine) => unknown,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Rejects with `not_found` if the agent is too old. */
   listLogs(node: Node, request: ListLogsRequest): Promise<ListLogsResponse>;
   /** Like `logs`, but reads the past lines of several logs, filtered and sorted. */
   readLogs(
@@ -55,16 +53,15 @@ export type AgentCalls = {
   exec(node: Node, taskId: string, query: ExecQuery): Promise<Duplex>;
   /** Like `exec`, for `davit run`, `cp` and `port-forward`. */
   taskStream(node: Node, taskId: string, request: TaskStreamRequest): Promise<Duplex>;
-  /** Opens the tunnel for the dashboard's connections. Rejects with `not_found` if the agent is too old. */
+  /** Opens the tunnel for the dashboard's connections. */
   dashboardTunnel(node: Node, host: string): Promise<Duplex>;
   /** Returns the agent's internal state as JSON. */
   state(node: Node): Promise<unknown>;
-  /** Rejects with `not_found` if the agent is too old. */
   listeners(node: Node): Promise<readonly CurrentListener[]>;
   /** Returns the ingress traffic statistics of each service on the node. */
   trafficStats(node: Node): Promise<NodeTrafficStats>;
   /**
-   * Returns the unvalidated usage counters of the node and its tasks. Rejects with `not_found` if the agent is too old.
+   * Returns the unvalidated usage counters of the node and its tasks.
    */
   usage(node: Node): Promise<unknown>;
   /** Like `logs`, but streams the access log of the node's ingress. */

@@ -7,7 +7,6 @@ import type { Duplex } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { DavitError, type ErrorKind, reasonOf } from "#core/base/errors.ts";
 import { isEdgeNode, leaseMsOf } from "#core/facts/nodes/sites.ts";
-import { legacyErrorKind } from "#core/facts/services/legacy-texts.ts";
 import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { Node } from "#core/model/records.ts";
 import {
@@ -232,7 +231,7 @@ async function statusError(node: Node, response: IncomingMessage): Promise<Davit
     prefix = node.name;
     if (response.statusCode === 409)
       return new DavitError("conflict", `${node.name}: ${message.slice(0, 500)}`, {
-        kind: problem.kind ?? legacyErrorKind(message),
+        kind: problem.kind,
         hint: problem.hint,
       });
   } catch {

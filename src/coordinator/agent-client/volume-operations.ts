@@ -1,8 +1,7 @@
 // Runs volume operations on a node through its agent, with input and output of any size. Backpressure keeps memory use
 // bounded. The agent ends an operation when its connection closes.
 
-import { DavitError, rethrowAsTooOld } from "#core/base/errors.ts";
-import { legacyErrorKind } from "#core/facts/services/legacy-texts.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { Node } from "#core/model/records.ts";
 import type { BackupProgress } from "#core/model/volumes/volume-backup.ts";
 import { encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
@@ -50,9 +49,7 @@ export class DirectConnectionError extends DavitError {}
 export function createVolumeOperations(client: Pick<AgentClient, "openFrameStream">): VolumeOperations {
   const stream: VolumeOperations["stream"] = async function* (node, name, request, options = {}) {
     const { input = [], signal, onProgress } = options;
-    const socket = await client
-      .openFrameStream(node, "volumeOperation", { query: { name } })
-      .catch(rethrowAsTooOld(`the agent of ${node.name} is too old to copy data`, "run davit upgrade, then try again"));
+    const socket = await client.openFrameStream(node, "volumeOperation", { query: { name } });
     const close = (): void => void socket.destroy();
     let inputError: unknown;
     socket.write(encodeExecFrame(EXEC_FRAME.stdin, Buffer.from(JSON.stringify(request))));
@@ -100,7 +97,7 @@ function progressOf(payload: Uint8Array): BackupProgress {
 function resultOf(node: Node, payload: Uint8Array): unknown {
   const outcome = JSON.parse(new TextDecoder().decode(payload)) as VolumeOperationOutcome;
   if (!("error" in outcome)) return outcome.result;
-  const { code, message, kind = legacyErrorKind(message), hint, isPeerConnectionError } = outcome.error;
+  const { code, message, kind, hint, isPeerConnectionError } = outcome.error;
   const ErrorClass = isPeerConnectionError ? DirectConnectionError : DavitError;
   throw new ErrorClass(code, `${node.name}: ${message}`, { kind, hint });
 }

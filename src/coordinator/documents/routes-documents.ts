@@ -216,7 +216,7 @@ export class RoutesBuilder {
   }
 
   /**
-   * Drops a service's ingress routes if they are too large. The state may contain such routes, because davit 0.2.0
+   * Drops a service's ingress routes if they are too large. The state may contain such routes, because davit once
    * accepted them. Agents cannot read an oversized section, so sending one would close the session with every agent.
    */
   #dropIfOversized(serviceId: string, routes: IngressRoutes | undefined): IngressRoutes | undefined {

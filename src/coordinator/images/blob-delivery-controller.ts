@@ -7,7 +7,6 @@ import { volumesOf } from "#core/assignments/assignments.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import { leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { usedConfigIds } from "#core/facts/services/used-configs.ts";
-import { nodeSupports } from "#core/model/features.ts";
 import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { Node } from "#core/model/records.ts";
 import { digestHex, type ImageBlob } from "#core/model/services/image.ts";
@@ -124,7 +123,7 @@ function findRequirements(state: State): readonly BlobRequirement[] {
     if (nodeId === undefined || state.taskStatus.get(id)?.state !== "preparing") continue;
     const node = state.node.get(nodeId);
     const template = state.serviceVersion.get(versionKey(serviceId, specVersion))?.spec.template;
-    if (node === undefined || template === undefined || !nodeSupports(state, nodeId, "blobs")) continue;
+    if (node === undefined || template === undefined) continue;
     const volumeFolders = volumesOf(state, task, nodeId, template).flatMap(({ image }) => image ?? []);
     for (const folder of [...storedFoldersOf(template.container), ...volumeFolders])
       requirements.push({ node, folder, configIds: [] });

@@ -6,7 +6,6 @@ import { imagesForMove } from "#core/assignments/move-images.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import { imageReferencesToKeep } from "#core/commands/images/images.ts";
 import { leaseMsOf } from "#core/facts/nodes/sites.ts";
-import { nodeSupports } from "#core/model/features.ts";
 import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { Node } from "#core/model/records.ts";
 import { isClusterImage, pushOf } from "#core/model/services/image.ts";
@@ -55,7 +54,7 @@ export class ImageDeliveryController extends Controller {
     const required = requiredImages(world.state);
     this.#usesStoredImages = references.length > 0;
     for (const node of world.state.node.values()) {
-      if (world.presence.get(node.id) !== "ready" || !nodeSupports(world.state, node.id, "storedImages")) continue;
+      if (world.presence.get(node.id) !== "ready") continue;
       for (const reference of required.get(node.id) ?? [])
         this.jobs.run(`${node.id} ${reference}`, () => this.#deliver(node, reference));
       if (this.#appliedKeepLists.get(node.id) !== keepList)

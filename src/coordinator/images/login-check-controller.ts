@@ -1,7 +1,7 @@
 // Lets nodes try the registry logins regularly, and records a refusal, which `davit status` shows. Otherwise an expired
 // login would show only in a failover, when a node needs an image. The coordinator itself may not reach the registries.
 
-import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import { recordLoginCheck } from "#core/commands/access/registries.ts";
 import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import type { World } from "#core/model/world.ts";
@@ -47,12 +47,13 @@ export async function checkLogin(
 ): Promise<LoginCheck> {
   const nodes = mainSiteNodes(state).filter(({ id }) => presence.get(id) === "ready");
   const checks = await Promise.all(
-    nodes.slice(0, MAX_ASKING_NODES).map((node) =>
-      calls.checkLogin(node, request).catch((error: unknown): LoginCheck => {
-        const isTooOld = error instanceof DavitError && error.code === "not_found";
-        return { kind: "unknown", reason: isTooOld ? `${node.name} needs davit upgrade` : reasonOf(error) };
-      }),
-    ),
+    nodes
+      .slice(0, MAX_ASKING_NODES)
+      .map((node) =>
+        calls
+          .checkLogin(node, request)
+          .catch((error: unknown): LoginCheck => ({ kind: "unknown", reason: reasonOf(error) })),
+      ),
   );
   const { accepted, refused, unknown } = Object.groupBy(checks, ({ kind }) => kind);
   return (accepted ?? refused ?? unknown)?.[0] ?? { kind: "unknown", reason: "no node is ready" };

@@ -1,5 +1,5 @@
 // Matches log lines against a user's pattern in a child process (`davit match-lines`). The coordinator needs this for
-// new lines of a followed log, and for lines from agents of older releases. A slow regex can run for hours and must not
+// new lines of a followed log. A slow regex can run for hours and must not
 // block the coordinator's event loop.
 
 import { spawn } from "node:child_process";

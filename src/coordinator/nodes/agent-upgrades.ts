@@ -156,14 +156,8 @@ export class AgentUpgrades {
  * Throws unless the new binary is installed. The node falls back to the previous agent if the new one does not start.
  */
 async function checkInstalledBinary(shell: HostCommands, sha256: string): Promise<void> {
-  try {
-    const { stdout } = await shell.exec(["sha256sum", AGENT_BINARY]);
-    if (stdout.startsWith(sha256)) return;
-  } catch (error) {
-    // An agent that is too old to run commands must be the previous version, so the requested rollback worked.
-    if (error instanceof DavitError && error.code === "not_supported") return;
-    throw error;
-  }
+  const { stdout } = await shell.exec(["sha256sum", AGENT_BINARY]);
+  if (stdout.startsWith(sha256)) return;
   throw new DavitError(
     "bootstrap_failed",
     `cannot upgrade ${shell.target}: the new agent did not start, so the previous one is running again`,

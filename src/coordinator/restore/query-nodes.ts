@@ -21,8 +21,6 @@ export type NodeQueryInput = {
   readonly dialer: AgentDialer<Node>;
   readonly agentAuth: Pick<AgentAuth, "storedStateToken">;
   readonly clock: Pick<Clock, "after">;
-  /** Fallback for agents that are too old to report their stored state. */
-  readonly readLegacyAgentState: (node: Node) => Promise<NodeStateReport>;
 };
 
 /**
@@ -101,19 +99,6 @@ function createFrameReader(
 /** A node's report, or the reason why there is none. */
 export type NodeQueryResult = { readonly node: Node; readonly report?: NodeStateReport; readonly problem: string };
 
-async function queryWithFallback(input: NodeQueryInput, node: Node): Promise<NodeStateReport> {
-  try {
-    return await queryAgent(input, node);
-  } catch (cause) {
-    if (!(cause instanceof DavitError) || cause.code !== "not_supported") throw cause;
-    return await input.readLegacyAgentState(node).catch((error: unknown) => {
-      throw new DavitError("not_supported", `${cause.message}, and its files cannot be read: ${reasonOf(error)}`, {
-        cause,
-      });
-    });
-  }
-}
-
 async function queryEdgeNode(input: NodeQueryInput, node: Node): Promise<NodeStateReport> {
   const { promise: timeout, reject } = Promise.withResolvers<never>();
   const message = `it did not answer within ${EDGE_QUERY_TIMEOUT_MS / 1_000} s`;
@@ -125,7 +110,7 @@ async function queryEdgeNode(input: NodeQueryInput, node: Node): Promise<NodeSta
 export async function queryNodes(input: NodeQueryInput, nodes: readonly Node[]): Promise<readonly NodeQueryResult[]> {
   return await Promise.all(
     nodes.map((node) =>
-      (isEdgeNode(node) ? queryEdgeNode(input, node) : queryWithFallback(input, node)).then(
+      (isEdgeNode(node) ? queryEdgeNode(input, node) : queryAgent(input, node)).then(
         (report): NodeQueryResult => ({ node, report, problem: "" }),
         (error: unknown): NodeQueryResult => ({ node, problem: reasonOf(error) }),
       ),

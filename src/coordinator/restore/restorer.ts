@@ -75,7 +75,7 @@ export type RestorerInput = {
   readonly openNodeConnections: (
     state: State,
     decrypt: (encrypted: string) => string,
-  ) => Pick<NodeQueryInput, "dialer" | "readLegacyAgentState"> & { readonly close: () => void };
+  ) => Pick<NodeQueryInput, "dialer"> & { readonly close: () => void };
 };
 
 export function createRestorer(input: RestorerInput): Restorer {

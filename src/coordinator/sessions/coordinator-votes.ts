@@ -8,7 +8,6 @@ import type { NodeId } from "#core/base/ids.ts";
 import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import { type Acceptance, type CoordinatorPause, type NodeVote, evaluateAcceptance } from "#core/lease/acceptance.ts";
 import { STATE_BACKUPS_FOLDER } from "#core/model/cluster/state-backup.ts";
-import { supports } from "#core/model/features.ts";
 import type { Log } from "#ports/log.ts";
 import { STATE_DIR } from "#ssh/base/paths.ts";
 import type { CommitQueue } from "../base/commit-queue.ts";
@@ -72,15 +71,12 @@ export class CoordinatorVotes {
   /**
    * Records a node's refusal. `message` is the agent's reason. With a standby, the refusal counts only if the node
    * proves that another coordinator exists. Otherwise an attacker with root on some nodes could stop both coordinators.
-   * A node needs no proof if it has never run an agent that can send one. An edge node always needs proof, and its
-   * refusal concerns only itself.
+   * An edge node always needs proof, and its refusal concerns only itself.
    */
   recordRefusal(id: NodeId, message: string, hasProof: boolean): void {
     const { queue, log, hasStandby } = this.#input;
-    const status = queue.state.nodeStatus.get(id);
     const isEdge = isEdgeNode(queue.state.node.get(id));
-    const needsProof =
-      isEdge || (hasStandby() && supports({ protocol: status?.formerProtocol ?? status?.protocol }, "epochProof"));
+    const needsProof = isEdge || hasStandby();
     const vote = hasProof || !needsProof ? "refuses" : "refusesWithoutProof";
     if (this.#votes.get(id) === vote) return;
     this.#votes.set(id, vote);

@@ -8,7 +8,7 @@ import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId, TaskId } from "#core/base/ids.ts";
 import { jsonBytes } from "#core/base/sizes.ts";
 import { isEdgeNode, leaseMsOf } from "#core/facts/nodes/sites.ts";
-import { supports } from "#core/model/features.ts";
+import { isOutdated } from "#core/model/features.ts";
 import { EDGE_OVERDUE_MS, type EpochHistory } from "#core/model/nodes/lease.ts";
 import type { Node, TaskStatus } from "#core/model/records.ts";
 import type { AppliedGenerations } from "#core/model/world.ts";
@@ -220,7 +220,8 @@ export class NodeSession {
         epoch,
         snapshot: () => routes(this.node),
         updateCache: routesUpdateCache,
-        encoding: supports(welcome.node, "packedRoutes") ? "packed" : "whole",
+        // The containers of an outdated agent still need their routes, and it may not read the packed form.
+        encoding: isOutdated(welcome.node) ? "whole" : "packed",
         onReady: () => onReadyForRoutes(this),
         bootMs: () => clock.bootMs(),
         send: (frame) => this.#sendUpdate(frame),

@@ -7,7 +7,6 @@ import { type ConnectionFailure, DavitError, NodeConnectionError, reasonOf } fro
 import { asId, type NodeId } from "#core/base/ids.ts";
 import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import { nodesWith } from "#core/facts/volumes/copies.ts";
-import { nodeSupports } from "#core/model/features.ts";
 import type { Change, Node, ServiceVersion } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { Timer } from "#ports/clock.ts";
@@ -221,8 +220,7 @@ export class Sessions {
   }
 
   #sendPause(remainingMs: number): void {
-    for (const [id, { session }] of this.#connections)
-      if (nodeSupports(this.#input.state(), id, "pauseReports")) session?.sendPause(remainingMs);
+    for (const { session } of this.#connections.values()) session?.sendPause(remainingMs);
   }
 
   /** Sends changed routes to all nodes. */

@@ -5,7 +5,6 @@ import { encryptStateBackup } from "#auth/recovery-key.ts";
 import type { RecoveryView } from "#contract/cluster/system.ts";
 import type { PackedBackup } from "#core/model/cluster/backup.ts";
 import { stateBackupHeaderOf } from "#core/model/cluster/state-backup.ts";
-import { nodeSupports } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { writeStateBackup } from "#ssh/host-data/state-backup-scripts.ts";
@@ -29,8 +28,7 @@ export function createRecovery(input: {
 }): Recovery {
   const { key, context, createBackup, coordinator, hostCommandsFor } = input;
   const { queue } = context;
-  const canStoreBackup = ({ id, edge }: Node): boolean =>
-    edge === undefined && coordinator.isReady(id) && nodeSupports(queue.state, id, "hostCommands");
+  const canStoreBackup = ({ id, edge }: Node): boolean => edge === undefined && coordinator.isReady(id);
   const stateBackups = new StateBackupController(context, {
     createBackup: () => createBackup(true),
     encrypt: (header, bytes) => encryptStateBackup(key, header, bytes),

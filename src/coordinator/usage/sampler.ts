@@ -4,7 +4,7 @@
 
 import { toIsoTime } from "#api/views/base/view-helpers.ts";
 import type { UsageView } from "#contract/monitoring/usage.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { UsageReading } from "#core/model/nodes/usage-counters.ts";
 import type { Node } from "#core/model/records.ts";
 import type { World } from "#core/model/world.ts";
@@ -46,8 +46,7 @@ export async function readNodeCounters(
   try {
     return await Promise.race([fetchCounters(node).then(parseReading), timeout.promise]);
   } catch (error) {
-    const isAgentTooOld = error instanceof DavitError && error.code === "not_found";
-    return isAgentTooOld ? "its agent is too old to measure usage: run davit upgrade" : reasonOf(error);
+    return reasonOf(error);
   } finally {
     timer.cancel();
   }

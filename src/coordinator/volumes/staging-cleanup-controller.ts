@@ -8,7 +8,7 @@ import type { NodeId } from "#core/base/ids.ts";
 import { ChangeSet } from "#core/commands/base/change-set.ts";
 import { stagingLeftoversOnNode, recordStagingLeftovers } from "#core/commands/volumes/staging-leftovers.ts";
 import { stagingNamesWithData, ownedStagingNames } from "#core/facts/volumes/staging-volumes.ts";
-import { isOutdated } from "#core/model/features.ts";
+import { hasOutdatedAgent } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
@@ -57,7 +57,7 @@ export class StagingCleanupController extends Controller {
     for (const id of this.#lastCheckFingerprints.keys())
       if (presence.get(id) !== "ready") this.#lastCheckFingerprints.delete(id);
     for (const node of state.node.values()) {
-      if (isOutdated(state.nodeStatus.get(node.id))) continue;
+      if (hasOutdatedAgent(state, node.id)) continue;
       const orphanedNames = this.#trackAndFindOrphans(state, node.id);
       const fingerprint = [
         state.nodeStatus.get(node.id)?.bootId,

@@ -2,7 +2,6 @@
 // the coordinator sets: the times at which the node was lost and recovered. Pure.
 
 import type { NodeId } from "../base/ids.ts";
-import { protocolOf, supports } from "../model/features.ts";
 import { mapConditions, type NodeConditions } from "../model/nodes/node-conditions.ts";
 import type { NodeStatus } from "../model/records.ts";
 import type { Welcome } from "../protocol/frames.ts";
@@ -19,19 +18,16 @@ export function mergeNodeReport(
   reported: NodeReport,
   nowMs: number,
 ): NodeStatus {
-  const { conditions: _, uncheckedConditions: __, formerProtocol: ___, ...reportedFields } = reported;
+  const { conditions: _, uncheckedConditions: __, ...reportedFields } = reported;
   const conditions = mergeConditions(stored?.conditions ?? {}, reported, nowMs);
   const lastSeenAtMs = stored?.lastSeenAtMs;
   const hasRecovered = Object.keys(stored?.conditions ?? {}).some((name) => !(name in conditions));
   const recoveredAtMs = hasRecovered ? nowMs : stored?.recoveredAtMs;
-  // `formerProtocol` keeps the highest protocol version that the node has reported, after a downgrade of its agent.
-  const formerProtocol = stored?.formerProtocol ?? protocolOf(stored);
   return {
     lostAtMs: stored?.lostAtMs ?? [],
     ...reportedFields,
     ...(reported.engineVersion === "" && stored !== undefined ? engineFieldsOf(stored) : {}),
     id,
-    ...(supports(reported, formerProtocol) ? {} : { formerProtocol }),
     ...(Object.keys(conditions).length === 0 ? {} : { conditions }),
     ...(lastSeenAtMs === undefined ? {} : { lastSeenAtMs }),
     ...(recoveredAtMs === undefined ? {} : { recoveredAtMs }),

@@ -6,7 +6,7 @@ import type { Volume } from "../model/records.ts";
 import type { VolumeBackup } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
 import { hasSameOriginAsLastBackup } from "./kept-backups.ts";
-import { backupFailureCauseOf, ownsRepository } from "./volume-backups.ts";
+import { ownsRepository } from "./volume-backups.ts";
 
 /** Snapshots up to `untilMs` stay. A forced backup ends each hold that an earlier backup has recorded. */
 export type BackupHold = { readonly untilMs: number } & (
@@ -66,15 +66,14 @@ export function lastBackupWarnings(volume: string, record: VolumeBackup): readon
 }
 
 /**
- * Whether backups are held, or would be by the next backup. davit 0.2.0 knows no holds, so it would remove them. Its own
- * backups do not count: it would have removed them anyway.
+ * Whether backups are held, or would be by the next backup. Backups without a recorded origin do not count.
  */
 export function hasProtectedBackups(state: State, { id, backup }: Volume): boolean {
   const record = state.volumeBackup.get(id);
   if (record === undefined || Object.keys(backup?.keep ?? {}).length === 0) return false;
   if (holdsOf(record).some(({ cause }) => cause !== "made_by_old_version")) return true;
   const { lastBackup, lastFailures } = record;
-  if (lastFailures?.backup !== undefined && backupFailureCauseOf(lastFailures.backup) === "refused") return true;
+  if (lastFailures?.backup?.cause === "refused") return true;
   // The check may have found the backups of an earlier volume.
   if (lastBackup === undefined) return record.repositoryCheck?.failure !== undefined;
   const nodeIds = nodesWith(pinOf(state, id), "current");

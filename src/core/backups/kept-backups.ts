@@ -18,7 +18,7 @@ export function dataOriginOf(state: State, id: VolumeId, nodeId: NodeId): DataOr
 }
 
 /**
- * Whether the data on this node has been in use without a break since the last backup. Backups of davit 0.2.0 have no
+ * Whether the data on this node has been in use without a break since the last backup. The oldest backups have no
  * origin, and their volumes have no generation (an ID that changes when a volume switches to other data).
  */
 export function hasSameOriginAsLastBackup(state: State, id: VolumeId, nodeId: NodeId): boolean {
@@ -27,8 +27,8 @@ export function hasSameOriginAsLastBackup(state: State, id: VolumeId, nodeId: No
 }
 
 /**
- * Whether a new backup may push out the last one. davit 0.2.0 did not record a restore, a promotion or `volume forget`,
- * so any of its backups may have data that the volume lacks.
+ * Whether a new backup may push out the last one. A backup without a recorded origin may have data that the volume
+ * lacks, because no restore, promotion or `volume forget` of its time was recorded.
  */
 export function continuesLastBackup(state: State, id: VolumeId, nodeId: NodeId): boolean {
   const { origin, isOriginAssumed } = state.volumeBackup.get(id)?.lastBackup ?? {};
@@ -58,7 +58,7 @@ export function updateLastBackupOrigin(
  * Returns the backups that the next backup must not remove. `snapshots` lists the repository's snapshots, and
  * is undefined if the last backup had the same data and repository. `--force` ends a protection only if an earlier
  * backup has recorded it (`keptBackups`) and told the user. It does not prevent a new protection, because users also
- * pass that flag for other reasons. `seemsSameData` also holds if only davit 0.2.0 could have changed the data.
+ * pass that flag for other reasons. `seemsSameData` also holds if only an unrecorded step could have changed it.
  */
 export function backupsToKeep(
   { id: ownId, lastBackup, keptBackups, run }: VolumeBackup,

@@ -2,7 +2,6 @@
 
 import { dataNodesOf } from "../facts/volumes/copies.ts";
 import { mountsVolume, servicesMounting } from "../facts/volumes/volume-users.ts";
-import { nodeSupports } from "../model/features.ts";
 import type { Node, Volume } from "../model/records.ts";
 import type { BackupRun, FutilePauses } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
@@ -19,8 +18,7 @@ export type MomentPlan =
   | { readonly kind: "moment"; readonly group: string }
   /** `liveReason` is set unless the user has chosen this. */
   | { readonly kind: "live"; readonly liveReason?: string }
-  | { readonly kind: "before" }
-  | { readonly kind: "old_agent" };
+  | { readonly kind: "before" };
 
 export type MomentResult = {
   /** Why the backup does not show one moment. */
@@ -37,7 +35,6 @@ export function planMoment(state: State, volume: Volume, node: Node, run: Backup
   const { before, after, pause } = volume.backup ?? {};
   if (before !== undefined) return { kind: "before" };
   if (pause === false) return { kind: "live" };
-  if (!nodeSupports(state, node.id, "moments")) return { kind: "old_agent" };
   const { count = 0, atMs = 0, reason = "" } = backupRecordOf(state, volume.id).lastBackup?.futilePauses ?? {};
   if (run.isScheduled === true && count >= MAX_FUTILE_BACKUPS && Math.abs(run.requestedAtMs - atMs) < FUTILE_RETRY_MS)
     return { kind: "live", liveReason: `davit tries a pause only once a week after it has failed: ${reason}` };
@@ -72,11 +69,6 @@ export function settleMoment(
   earlier: FutilePauses | undefined,
   nowMs: number,
 ): MomentSummary {
-  if (plan.kind === "old_agent")
-    return {
-      notes: ["it may not be crash-consistent, because the node's agent is too old: run davit upgrade"],
-      warnings: [],
-    };
   if (plan.kind === "live")
     return plan.liveReason === undefined
       ? { notes: ["with pause: false, it may not be crash-consistent"], warnings: [] }

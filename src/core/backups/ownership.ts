@@ -9,7 +9,7 @@ import type { Snapshot, VolumeBackup } from "../model/volumes/volume-backup.ts";
 import type { VolumeTransfer } from "../model/volumes/volume-transfer.ts";
 import type { State } from "../model/world.ts";
 import { updateLastBackupOrigin } from "./kept-backups.ts";
-import { backupFailureCauseOf, ownedRepositoriesOf, ownsRepository } from "./volume-backups.ts";
+import { ownedRepositoriesOf, ownsRepository } from "./volume-backups.ts";
 
 /** Returns the ID of the last backup, unless the user has abandoned the data that it was made from. */
 function lastOwnSnapshot(record: VolumeBackup): string | undefined {
@@ -85,7 +85,7 @@ export function clearBackupRefusal(state: State, id: VolumeId): readonly Change[
 
 function withoutRefusal(record: VolumeBackup): VolumeBackup {
   const { lastFailures: { backup, ...others } = {}, ...rest } = record;
-  if (backup === undefined || backupFailureCauseOf(backup) !== "refused") return record;
+  if (backup?.cause !== "refused") return record;
   return Object.keys(others).length === 0 ? rest : { ...rest, lastFailures: others };
 }
 

@@ -52,17 +52,6 @@ export function parseFileError(line: string): FileError | undefined {
   return { path, reason, kind: mayHaveVanished && !path.includes("\uFFFD") ? "possiblyVanished" : "unreadable" };
 }
 
-/**
- * Returns true if the file was deleted or replaced during the backup. `statOutput` is either the file's birth time and
- * ctime in seconds, or an error message. Used only with agents of davit 0.2.0.
- */
-export function hasVanished(statOutput: string, backupStartS: number): boolean {
-  const [, birthTime, changeTime] = /^([\d.]+) ([\d.]+)$/.exec(statOutput) ?? [];
-  if (birthTime === undefined) return VANISHED_PATTERN.test(rootCauseOf(statOutput));
-  // A birth time of 0 means that the file system does not record it.
-  return (Number(birthTime) || Number(changeTime)) >= backupStartS;
-}
-
 /** Formats an error like "a/b (permission denied)". */
 export function describeFileError({ path, reason }: FileError): string {
   const name = path.replace(/^(.*?\/)??_data\//s, "");

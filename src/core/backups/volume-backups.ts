@@ -3,16 +3,8 @@
 
 import type { VolumeBackupView } from "#contract/volumes/backups.ts";
 import type { VolumeId } from "../base/ids.ts";
-import { legacyBackupFailureCause } from "../facts/services/legacy-texts.ts";
 import type { Volume } from "../model/records.ts";
-import type {
-  BackupFailureCause,
-  BackupNote,
-  FailedBackups,
-  Snapshot,
-  TimeSpan,
-  VolumeBackup,
-} from "../model/volumes/volume-backup.ts";
+import type { BackupNote, FailedBackups, Snapshot, TimeSpan, VolumeBackup } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
 
 /** Tolerance for comparing timestamps: snapshots use their node's clock, while failures use the coordinator's clock. */
@@ -71,7 +63,7 @@ export function indicatesRepositoryDamage(message: string): boolean {
 }
 
 /**
- * Returns the period in which backups have failed since the last successful one. Records from davit 0.2.0 have only the
+ * Returns the period in which backups have failed since the last successful one. The oldest records have only the
  * time of the last failure. For these records, the period starts at the last successful backup.
  */
 export function failurePeriodOf(
@@ -149,13 +141,6 @@ export function newerBackupWarning(volume: string, { repository }: BackupNote): 
   return `its last backup is in ${repository}, but the coordinator was restored to a state without that repository. To go on with it, deploy the stack again or run davit volume backup ${volume} --to ${repository}. To read it, run davit volume restore ${volume} --from ${repository}`;
 }
 
-export function backupFailureCauseOf(failure: {
-  readonly message: string;
-  readonly cause?: BackupFailureCause;
-}): BackupFailureCause | undefined {
-  return failure.cause ?? legacyBackupFailureCause(failure.message);
-}
-
 /** Whether restic has refused the password. */
 export function isWrongPassword(message: string): boolean {
   return message.includes("wrong password");
@@ -178,7 +163,7 @@ export function repositoryOf(
 }
 
 /**
- * Returns the repositories that a volume owns. Records from davit 0.2.0 have no such list. In that case the volume owns
+ * Returns the repositories that a volume owns. The oldest records have no such list. In that case the volume owns
  * the repository of its last backup. `usedSettings` holds the settings of that backup.
  */
 export function ownedRepositoriesOf({ ownedRepositories, usedSettings }: VolumeBackup): readonly string[] {

@@ -97,21 +97,6 @@ export function ignoreNotFound(thrown: unknown): undefined {
   if (!(thrown instanceof DavitError) || thrown.code !== "not_found") throw thrown;
 }
 
-/** Returns an error handler that makes `not_found` a `not_supported`, for an endpoint that older releases lack. */
-export function rethrowAsTooOld(message: string, hint: string): (cause: unknown) => never {
-  return (cause) => {
-    ignoreNotFound(cause);
-    throw new DavitError("not_supported", message, { hint, cause });
-  };
-}
-
-/** Copies `hint` to the field `wayOut`, its old name, which the released JSON formats must keep. */
-export function withLegacyHint<Fields extends { readonly hint?: string | undefined }>(
-  fields: Fields,
-): Fields & { readonly wayOut?: string } {
-  return fields.hint === undefined ? fields : { ...fields, wayOut: fields.hint };
-}
-
 /** Returns the message of any thrown value, for error messages and logs. */
 export function reasonOf(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown);

@@ -385,7 +385,7 @@ function volumeNameRule(name: string, scope: StackScope, volume: VolumeSpec): re
         remedy: "ask an admin to check whose data it has, and to deploy that stack once",
       },
     ];
-  // The agent would refuse the task, but agents of 0.2.0 would use the removed volume's driver settings.
+  // The agent would refuse the task, but an outdated one may use the removed volume's driver settings.
   if (!hasDriverSettings(volume) && scope.hasLeftoverDriver(name))
     return [
       {

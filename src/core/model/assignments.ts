@@ -191,7 +191,7 @@ export type VolumeAssignment = {
   readonly checksDriver?: true;
   /** Set while another node may have newer data. A running task continues, but a task that is down does not start. */
   readonly isOnHold?: true;
-  /** Set together with `lineage`, except by davit 0.3.0. */
+  /** Set together with `lineage`, except in assignments that an outdated agent has stored. */
   readonly otherCopies?: OtherCopies;
 };
 
@@ -216,7 +216,6 @@ export type NodeAssignment = {
   readonly leaseMs: number;
   /** Absent if the cluster uses the default. */
   readonly logRetention?: LogRetention;
-  /** Agents before 0.5.0 ignore it. */
   readonly ingress?: IngressChoice;
   /** The directory of each known folder, by its path. No task that mounts one starts while it is gone. */
   readonly knownFolders?: Readonly<Record<string, string>>;

@@ -1,72 +1,18 @@
-// Lists what each protocol version added, and tells whether an agent, a coordinator or a binary has a feature. This is
-// the only file that compares protocol versions to find that out. Pure.
+// Lists what this release adds to the previous one, and tells whether an agent, a coordinator or a binary has it. Older
+// builds are outdated: such an agent keeps its containers and can be upgraded, but gets no new work. This is the only
+// file that compares protocol versions to find that out. Pure.
 
 import type { NodeId } from "../base/ids.ts";
 import type { State } from "./world.ts";
 
-/** The first PROTOCOL_VERSION with each feature. The releases 0.1.0 to 0.4.0 have the versions 1, 4, 8 and 9. */
+/** The only other release that works together with this one, and its PROTOCOL_VERSION. */
+export const PREVIOUS_RELEASE = { version: "0.6.0", protocol: 11 } as const;
+
+/** Agents with a lower PROTOCOL_VERSION run no commands on their host, so only a login can replace them. */
+const FIRST_PROTOCOL_WITH_COMMANDS = 2;
+
+/** The first PROTOCOL_VERSION with each feature that the previous release lacks. */
 export const FIRST_PROTOCOL = {
-  /** Folders uploaded with a stack, and volumes that are initialised from a folder. */
-  folders: 2,
-  /** Agents run commands on their host. These commands are needed to delete data, and to upgrade without SSH. */
-  hostCommands: 2,
-  secrets: 2,
-  tmpfsOptions: 2,
-  /** Prepared tasks, which must not start yet. An older agent would start them beside the tasks that they replace. */
-  preparation: 3,
-  /** Tasks wait for the ports listed in `expose`. */
-  exposedPorts: 4,
-  functions: 4,
-  storedImages: 4,
-  /** The containers of `davit run`, and variables for `davit exec`. */
-  oneOffs: 5,
-  /** Previews (stacks that expire), and the Git commit of each service version. */
-  previews: 5,
-  /** Agents copy, back up and restore volumes, and record the history of their data. */
-  volumeOperations: 5,
-  /** Agents prove that they have accepted another coordinator. */
-  epochProof: 6,
-  /** Nodes can run a primary or standby coordinator, or be the tie-breaking witness. */
-  standby: 6,
-  /** Agents install the watchdog, which kills a task when the task's lease expires. */
-  watchdog: 6,
-  /** Blobs (layers of stored folders, and config files), and files and data for serverless functions. */
-  blobs: 7,
-  /** The function runtime knows `max_body` and Wrangler files (the configuration of Cloudflare Workers). */
-  functionSettings: 7,
-  sidecars: 7,
-  /** Agents know sites, gateways, and peers without a fixed address. */
-  edgeNodes: 8,
-  /** Agents answer clients over IPv6. */
-  ipv6: 8,
-  /** Agents read `RoutesFrame.packed`. */
-  packedRoutes: 8,
-  programs: 8,
-  /** The coordinator judges the risks of deleting data. */
-  dataGuards: 9,
-  /** The coordinator accepts the field `replaces` of a join. */
-  hostReplacement: 9,
-  largeProjects: 9,
-  /** Writable single files, nested and edited folders, and lasting volumes of images. */
-  localPaths: 9,
-  /** The coordinator records the project of a stack. */
-  projects: 9,
-  /** The ingress trusts load balancers, redirects host names and compresses. */
-  trustedProxies: 9,
-  /** Agents check the volumes of local files for writes, and give them the files of a task's version. */
-  sentFiles: 10,
-  /** The coordinator records the sources of images and the env files of stacks, and keeps rolled-back images out. */
-  stackInputs: 10,
-  /** The coordinator accepts the field `automatic` of a service. */
-  automaticUpdates: 10,
-  /** Agents hold volumes at one moment for a backup. */
-  moments: 10,
-  /** The ingress holds requests while the only task of a route is replaced. */
-  heldRequests: 10,
-  /** Agents ignore health checks that fail during a pause on another node. */
-  pauseReports: 11,
-  /** Agents back up folders of their host, share a moment, restore data for a rebuild, and read single files. */
-  clusterBackups: 11,
   /** Agents request the routes of a task while a service behind it is updated. */
   frontQuestions: 12,
   /** The coordinator finds dangers, records the branch of a deployment, and can keep services that a file lacks. */
@@ -87,19 +33,24 @@ export function protocolOf(build: Build | undefined): number {
   return build?.protocol ?? 1;
 }
 
-/** A number stands for all that this version has. The kinds of health checks have their versions in `PROBES`. */
+/** A number stands for all that this version has. */
 export function supports(build: Build | undefined, feature: Feature | number): boolean {
   return protocolOf(build) >= (typeof feature === "number" ? feature : FIRST_PROTOCOL[feature]);
 }
 
-/** The PROTOCOL_VERSION of the previous release. It is the only other release that works together with this one. */
-export const PREVIOUS_PROTOCOL = 11;
+export function nodeSupports({ nodeStatus }: State, id: NodeId, feature: Feature): boolean {
+  return supports(nodeStatus.get(id), feature);
+}
 
 /** Whether a build is older than the previous release. A node that has not reported yet is not known to be. */
 export function isOutdated(build: Build | undefined): boolean {
-  return build !== undefined && protocolOf(build) < PREVIOUS_PROTOCOL;
+  return build !== undefined && !supports(build, PREVIOUS_RELEASE.protocol);
 }
 
-export function nodeSupports({ nodeStatus }: State, id: NodeId, feature: Feature): boolean {
-  return supports(nodeStatus.get(id), feature);
+export function hasOutdatedAgent({ nodeStatus }: State, id: NodeId): boolean {
+  return isOutdated(nodeStatus.get(id));
+}
+
+export function canReplaceItself(agent: Build): boolean {
+  return supports(agent, FIRST_PROTOCOL_WITH_COMMANDS);
 }

@@ -65,7 +65,7 @@ export type Cluster = {
   readonly encryption?: "wireguard" | "off";
   /** UDP port of the mesh, the network between nodes (default: DEFAULT_MESH_PORT). Cannot be changed later. */
   readonly meshPort?: number;
-  /** Whether the ingress and published ports answer over IPv6. Absent, and so off, in clusters made before 0.3.0. */
+  /** Whether the ingress and published ports answer over IPv6. Absent, and so off, in clusters from before davit had it. */
   readonly ipv6?: boolean;
   /** Absent if the ingress trusts nobody. */
   readonly trustedProxies?: TrustedProxies;
@@ -219,7 +219,7 @@ export type Service = {
   /** Jobs only. The numbers of the runs that a user has asked to cancel. */
   readonly runsToCancel?: readonly number[];
   /**
-   * Set if the service's bind mounts and its image's volumes decide where it runs. A service from before davit 0.4.0
+   * Set if the service's bind mounts and its image's volumes decide where it runs. A service from before this field
    * lacks it until it is changed or restarted, so that the upgrade leaves its placement alone.
    */
   readonly keepsHostTies?: true;
@@ -304,7 +304,7 @@ export type ServiceVersion = {
     readonly state: RolloutState;
     readonly message: string;
     readonly atMs: WallMs;
-    /** For the state `superseded`. Earlier releases omit it, so read it with `supersedeCauseOf`. */
+    /** For the state `superseded`. */
     readonly supersededBy?: SupersedeCause;
   };
   /** The references of its stored images that were removed for lack of space. A push may have brought them back. */
@@ -359,7 +359,7 @@ export type Task = {
   readonly desired: DesiredState;
   /** The reason for `desired`, such as "replaced: n2 is lost" or "scaled to 2". */
   readonly desiredReason: string;
-  /** The reasons as values, for the checks of the simulator. Absent for other reasons, and before davit 0.4.0. */
+  /** The reasons as values, for the checks of the simulator. Absent for other reasons. */
   readonly startCause?: StartCause;
   readonly stopCause?: StopCause;
   readonly createdAtMs: WallMs;
@@ -485,7 +485,7 @@ export type TaskStatus = {
   readonly interrupted?: number;
   /** A message that a user can act on. Empty if there is no problem. */
   readonly reason: string;
-  /** Why the last attempt ended. Older agents omit it, so read it with `failureCauseOf`. */
+  /** Why the last attempt ended. Read it with `failureCauseOf`. */
   readonly failureCause?: TaskFailureCause;
   readonly exitCode?: number;
   /** Absent if there is no health check, or before its first result. */
@@ -494,7 +494,7 @@ export type TaskStatus = {
   readonly ports?: PortReport;
   /** Set once the task listens on an exposed port, if its assignment asks for that. */
   readonly isListening?: true;
-  /** The TCP ports on which clients could reach the task when it was last ready. Absent from agents before 0.6.0. */
+  /** The TCP ports on which clients could reach the task when it was last ready. */
   readonly listeningPorts?: readonly number[];
   /** The HTTP status of the last request for its `routeCheck`, or 0 if there was no answer. */
   readonly routeAnswer?: number;
@@ -525,7 +525,7 @@ export type TaskStatus = {
   readonly isDone?: true;
   /** Set with `startedAtMs` if the container has its replica's lasting host name. */
   readonly hostname?: string;
-  /** Set once a container has run with such volumes. Agents before davit 0.4.0 omit it. */
+  /** Set once a container has run with such volumes. */
   readonly imageVolumes?: ImageVolumes;
   readonly imageDigest?: string;
   /** The spec version whose resource limits this attempt's container has. */
@@ -660,8 +660,6 @@ export type NodeStatus = {
   readonly agentVersion: string;
   /** The PROTOCOL_VERSION of the agent's build (default: 1). */
   readonly protocol?: number;
-  /** The highest protocol version that the node has ever reported, if that is higher than `protocol`. */
-  readonly formerProtocol?: number;
   readonly functionRuntime?: string;
   readonly engineVersion: string;
   readonly engineLabels: Labels;
@@ -682,9 +680,9 @@ export type NodeStatus = {
    * Older agents do not report this.
    */
   readonly listeners?: readonly Listener[];
-  /** Where the host has mounted network file systems. Agents before davit 0.4.0 do not report this. */
+  /** Where the host has mounted network file systems. */
   readonly networkMounts?: readonly string[];
-  /** Set if an interface of the host has an address that the internet may reach. Agents of 0.6.0 do not report this. */
+  /** Set if an interface of the host has an address that the internet may reach. The previous release omits it. */
   readonly hasPublicAddress?: true;
   /** The node's WireGuard public key in base64. The private key never leaves the node. */
   readonly meshKey?: string;
@@ -758,7 +756,7 @@ export type Volume = VolumeSpec & {
   /** Set if the stack that created the volume now declares it as external. Removing the stack then keeps the volume. */
   readonly isDeclaredExternal?: true;
   /**
-   * Set if agents refuse a Docker volume of this name with another driver or other options. Volumes from 0.2.0 and
+   * Set if agents refuse a Docker volume of this name with another driver or other options. The oldest volumes and
    * earlier lack this field, because their tasks may depend on such a Docker volume.
    */
   readonly checksDriver?: true;

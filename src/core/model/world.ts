@@ -41,7 +41,7 @@ export type AppliedGenerations = {
   readonly servicesAwaitingReload?: readonly string[];
   /** The services with a route that the proxy has rejected. */
   readonly servicesWithRejectedRoutes?: readonly string[];
-  /** Whether the node serves no HTTP route at all. Agents before davit 0.5.0 report neither this nor rejected routes. */
+  /** Whether the node serves no HTTP route at all. */
   readonly hasIngressFailed?: boolean;
 };
 

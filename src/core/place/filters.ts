@@ -22,11 +22,10 @@ import { nodeOfPin, unpinnedLine } from "../facts/volumes/host-folders.ts";
 import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
 import { hasOtherDataOn, isOnlyReplicaLeft } from "../facts/volumes/volume-replicas.ts";
 import { grantsOf } from "../grants/stack-scope.ts";
-import { supports } from "../model/features.ts";
+import { isOutdated, PREVIOUS_RELEASE } from "../model/features.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
 import { matchesStack } from "../model/services/stack-name.ts";
 import type { World } from "../model/world.ts";
-import { findUnsupportedFeature } from "../protocol/agent-features.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
 import { hostPortsFor, describeMissingResources, type NodeUsage } from "./node-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
@@ -188,15 +187,9 @@ function checkPlatform({ request }: SchedulingContext, { status }: NodeUsage): F
   return failure(`cannot run ${platforms.join(" or ")}`, `cannot run ${platforms.join(" or ")}`);
 }
 
-function checkAgentVersion({ request, pins }: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {
-  const needsVolumeSeeding =
-    (!supports(status, "folders") && pins.some(({ volume }) => volume.folder?.parts !== undefined)) ||
-    (!supports(status, "localPaths") && pins.some(({ volume }) => volume.folder?.image !== undefined));
-  const unsupportedFeature = needsVolumeSeeding
-    ? "volumes with initial files"
-    : findUnsupportedFeature(status, request.template);
-  if (unsupportedFeature === undefined) return undefined;
-  const detail = `that does not support ${unsupportedFeature}: run davit upgrade`;
+function checkAgentVersion(_context: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {
+  if (!isOutdated(status)) return undefined;
+  const detail = `older than ${PREVIOUS_RELEASE.version}: run davit upgrade`;
   return failure(`has an agent ${detail}`, `have an agent ${detail}`);
 }
 
@@ -223,8 +216,7 @@ export function sidecarFailure(
     const need =
       (pinOnOtherNodes && `volume ${pinOnOtherNodes.volume.name}`) ??
       (unmetConstraint && renderConstraint(unmetConstraint)) ??
-      (supportsAnyPlatform(platforms, status) ? undefined : platforms.join(" or ")) ??
-      (findUnsupportedFeature(status, template) && "a newer agent: run davit upgrade");
+      (supportsAnyPlatform(platforms, status) ? undefined : platforms.join(" or "));
     if (need !== undefined) {
       const text = `cannot run the sidecar ${service.name}, which needs ${need}`;
       return failure(text, text);

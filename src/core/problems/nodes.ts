@@ -8,6 +8,7 @@ import { withBrackets } from "../base/ip-address.ts";
 import { quoteWord } from "../base/shell-word.ts";
 import { namesRejectionByProxy, onlyWaitsForReload } from "../facts/services/legacy-texts.ts";
 import type { CoordinatorPause } from "../lease/acceptance.ts";
+import { isOutdated, PREVIOUS_RELEASE } from "../model/features.ts";
 import { conditionTexts, describeCondition } from "../model/nodes/node-conditions.ts";
 import { lowDiskReason } from "./disks.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
@@ -309,12 +310,15 @@ function outdatedProblem(node: NodeView, coordinatorVersion: string): ProblemDet
       remedy: "See journalctl -u davit-agent on the node. Solve the problem, then run davit upgrade again.",
     };
   if (presence !== "ready" || agentVersion === "" || edge?.upgrade !== undefined) return undefined;
-  if (agentVersion.localeCompare(coordinatorVersion, "en", { numeric: true }) >= 0) return undefined;
+  if (!isOutdated(node) && agentVersion.localeCompare(coordinatorVersion, "en", { numeric: true }) >= 0)
+    return undefined;
   return {
     kind: "node_agent_outdated",
     severity: "warning",
     summary: "has an old agent",
-    reason: `the agent of version ${agentVersion} lacks features of this coordinator, and may not report every outage`,
+    reason: isOutdated(node)
+      ? `the agent of version ${agentVersion} is older than ${PREVIOUS_RELEASE.version}. Its containers keep running, but it gets no new tasks, and its volumes are not backed up or copied`
+      : `the agent of version ${agentVersion} lacks features of this coordinator, and may not report every outage`,
     remedy: "Run davit upgrade.",
   };
 }

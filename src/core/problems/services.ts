@@ -5,7 +5,6 @@ import type { JobView } from "#contract/services/jobs.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { optionalField } from "../base/optional-field.ts";
-import { hasLegacyAdoptionReason } from "../facts/services/legacy-texts.ts";
 import { isImageFailure } from "../facts/services/tasks.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { JobRun } from "../model/services/job.ts";
@@ -55,7 +54,7 @@ export function serviceWarnings(
       remedy: `Find the cause with davit service ${failedTaskId === undefined ? `ps --all ${name}` : `logs ${name} --task ${failedTaskId.slice(0, 12)}`}, then deploy a corrected version.`,
       ...optionalField("taskId", failedTaskId),
     });
-  if (version.isRebuiltFromTasks === true || hasLegacyAdoptionReason(version))
+  if (version.isRebuiltFromTasks === true)
     warnings.push({
       kind: "service_adopted",
       severity: "warning",

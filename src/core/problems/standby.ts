@@ -4,7 +4,6 @@
 import type { StandbyView } from "#contract/cluster/standby.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
-import { supports } from "../model/features.ts";
 import type { Cluster } from "../model/records.ts";
 import { lacksNodesForWitness } from "../pair/status.ts";
 import { type CoordinatorFacts, downRemedy } from "./nodes.ts";
@@ -73,7 +72,6 @@ function witnessRemedy({ primary, standby, witness }: StandbyView, facts: Facts)
     thirdNodes[0];
   if (node === undefined) return "Add a third node.";
   if (node.presence !== "ready") return downRemedy(node, facts);
-  if (!supports(node, "standby")) return "Run davit upgrade.";
   return `Allow SSH from ${standby} in the firewall of ${node.name}.`;
 }
 

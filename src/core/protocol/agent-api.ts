@@ -63,7 +63,7 @@ export type ExecQuery = {
   readonly rows?: string;
   readonly user?: string;
   readonly workdir?: string;
-  /** A JSON object. Older agents ignore it. */
+  /** A JSON object. */
   readonly env?: string;
 };
 
@@ -74,7 +74,7 @@ export type HostCommandHeader = { readonly argv: readonly string[]; readonly tim
 export type HostCommandResult = { readonly exitCode: number; readonly stdout: string; readonly stderr: string };
 
 /**
- * The payload of the exit frame of `hostStream`, as JSON. `said` holds the last part of the program's standard error.
+ * The payload of the exit frame of `copyFiles`, as JSON. `said` holds the last part of the program's standard error.
  */
 export type HostStreamExit = { readonly exitCode: number; readonly said: string };
 
@@ -94,7 +94,7 @@ type Messages = {
   attach: { request: { taskId: string; query: Pick<ExecQuery, "cols" | "rows"> }; frames: true };
   /** Opens a TCP connection to the task's container, on the port given in the query. */
   connect: { request: { taskId: string; query: { readonly port: string } }; frames: true };
-  /** Reads or writes a tar archive, with the frames of `hostStream`. */
+  /** Reads or writes a tar archive, with the frames of `exec`. */
   copyFiles: { request: { query: CopyRequest }; frames: true };
   /** Forwards dashboard connections from the node to the coordinator. `host` is the dashboard's name. See tunnel.ts. */
   dashboardTunnel: { request: { query: { readonly host: string } }; frames: true };
@@ -110,13 +110,12 @@ type Messages = {
   listeners: { request: object; json: readonly CurrentListener[] };
   usage: { request: object; json: UsageReading };
   hostCommand: { request: { bytes: ByteStream }; json: HostCommandResult };
-  hostStream: { request: { query: Pick<ExecQuery, "argv"> }; frames: true };
   /** See volume-operations.ts. */
   volumeOperation: { request: { query: { readonly name: string } }; frames: true };
   listVolumes: { request: object; json: ListVolumesResponse };
   assignVolumeRole: { request: { json: AssignRoleRequest }; json: DataHistory };
   checkVolumeFiles: { request: { json: CheckFilesRequest }; json: CheckFilesResponse };
-  /** `found` has an entry for each place. Agents before davit 0.6.0 answer `not_found`. */
+  /** `found` has an entry for each place. */
   findDatabases: {
     request: { json: { readonly places: readonly DataPlace[] } };
     json: { readonly found: readonly (FoundDatabase | null)[] };
@@ -188,7 +187,6 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   listeners: { method: "GET", path: "/v1/listeners", scope: "agent:observe" },
   usage: { method: "GET", path: "/v1/usage", scope: "agent:observe" },
   hostCommand: { method: "POST", path: "/v1/host/command", scope: "agent:host" },
-  hostStream: { method: "POST", path: "/v1/host/stream", scope: "agent:host" },
   volumeOperation: { method: "POST", path: "/v1/volumes/operation", scope: "agent:host" },
   listVolumes: { method: "GET", path: "/v1/volumes", scope: "agent:observe" },
   assignVolumeRole: { method: "POST", path: "/v1/volumes/role", scope: "agent:host" },

@@ -70,7 +70,7 @@ export type SnapshotRequest = {
    * records nothing beside the data. `volume` may then be a path on the host.
    */
   readonly isIndexed?: true;
-  /** The snapshot records it. Agents of davit 0.5.0 ignore it. */
+  /** The snapshot records it. */
   readonly writtenBy?: WrittenBy;
 };
 
@@ -119,8 +119,7 @@ export type ResticOperations = ClusterResticOperations & {
     result: readonly Snapshot[];
   };
   markSnapshotIncomplete: { input: { readonly snapshot: string }; result: null };
-  forgetSnapshots: { input: { readonly keep: Retention }; result: null };
-  /** Lists the snapshots that `forgetSnapshots` would remove. */
+  /** Lists the snapshots that a retention policy would remove. */
   listExpiredSnapshots: { input: { readonly keep: Retention }; result: readonly Snapshot[] };
   removeSnapshots: { input: { readonly snapshots: readonly string[] }; result: null };
   /**
@@ -152,8 +151,7 @@ export type ResticRequest<Input> = {
 export type BackupFolderRequest = { readonly path: string; readonly volume: string };
 /**
  * `risk` is the reason why the folder is unsafe for backups, for example that it is in memory. Otherwise `realPath` is
- * the part of the path that exists, with its symbolic links resolved. `isOnDisk` is false for a mounted share. Agents of
- * davit 0.4.0 omit it.
+ * the part of the path that exists, with its symbolic links resolved. `isOnDisk` is false for a mounted share.
  */
 export type BackupFolderResponse = { readonly risk?: string; readonly realPath?: string; readonly isOnDisk?: boolean };
 
@@ -171,7 +169,7 @@ export type BackupOperations = {
      * an empty repository, and `storeRepository` then writes them to `path`.
      */
     draftRepository: { request: ResticRequest<ResticInput<"initRepository">>; result: EmptyRepository };
-    /** Returns true if the repository is new. Agents of davit 0.4.0 do not tell. */
+    /** Returns true if the repository is new. */
     storeRepository: { request: { readonly path: string; readonly files: EmptyRepository }; result: boolean | null };
     /** Serves this node's files to restic on another node. A backup names its folder, and stops if that disk fills up. */
     serveSftp: {

@@ -4,7 +4,7 @@
 
 import type { ImageBlob, ImageContent, ImagePush } from "../model/services/image.ts";
 
-/** The node records these pushes for a restore of the coordinator. Older agents ignore them. */
+/** The node records these pushes for a restore of the coordinator. */
 type WithPushes = { readonly pushes?: readonly ImagePush[] };
 
 /** `layers` are the layer digests, base layer first. Absent if the coordinator does not have the image. */
@@ -75,7 +75,7 @@ export type LoginCheck =
   | { readonly kind: "accepted" }
   | { readonly kind: "refused" | "unknown"; readonly reason: string };
 
-/** Asks the node to get an image as it does for a task. Agents before davit 0.6.0 answer `not_found`. */
+/** Asks the node to get an image as it does for a task. */
 export type PrepareImageRequest = {
   readonly image: string;
   /** False if the pull policy forbids it. */

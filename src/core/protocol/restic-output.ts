@@ -1,4 +1,4 @@
-// Parses what restic 0.12 to 0.18 prints. Used by the agent, and by the coordinator on behalf of older agents. Pure.
+// Parses what restic 0.12 to 0.18 prints.  Pure.
 
 import { indicatesRepositoryDamage } from "../backups/volume-backups.ts";
 import type { ListedSnapshot } from "../model/cluster/cluster-backup.ts";

@@ -12,7 +12,7 @@ export type CopyRequest = {
   readonly direction: "download" | "upload";
 };
 
-/** For older agents, and for containers whose files an agent cannot reach itself. */
+/** For containers whose files an agent cannot reach itself. */
 export function dockerCopyArgv({ containerId, path, direction }: CopyRequest): readonly string[] {
   const containerPath = `${containerId}:${path}`;
   return direction === "download" ? ["docker", "cp", containerPath, "-"] : ["docker", "cp", "-", containerPath];

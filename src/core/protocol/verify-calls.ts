@@ -4,8 +4,7 @@ import type { TrialService } from "../model/volumes/verification.ts";
 
 export type VerifyOptions = {
   /**
-   * The services that have started in an earlier trial. They get more time. Without this field nothing is started,
-   * because the coordinator of davit 0.4.0 would not read the result.
+   * The services that have started in an earlier trial. They get more time. Without this field nothing is started.
    */
   readonly startedBefore?: readonly string[];
 };
@@ -21,6 +20,6 @@ export type TrialStart = TrialService & StartOutcome;
 export type VerifyResult = {
   readonly files: number;
   readonly bytes: number;
-  /** One for each service with a task that writes to the volume. Agents of davit 0.4.0 or earlier leave it out. */
+  /** One for each service with a task that writes to the volume.  */
   readonly starts?: readonly TrialStart[];
 };

@@ -4,7 +4,7 @@
 // progress of a backup as JSON. Earlier releases neither send nor read these.
 
 import type { ErrorCode, ErrorKind } from "../base/errors.ts";
-import { nodeSupports } from "../model/features.ts";
+import { hasOutdatedAgent } from "../model/features.ts";
 import type { VolumeTransfer } from "../model/volumes/volume-transfer.ts";
 import type { State } from "../model/world.ts";
 import type { BackupOperations } from "./backup-calls.ts";
@@ -33,7 +33,7 @@ export type VolumeOperationOutcome =
 
 /** Returns why a transfer waits for an upgrade, or undefined if the agents of its nodes are new enough. */
 export function upgradeWaitReason(state: State, { from, to }: VolumeTransfer): string | undefined {
-  const nodeId = [to, from].find((id) => id !== undefined && !nodeSupports(state, id, "volumeOperations"));
+  const nodeId = [to, from].find((id) => id !== undefined && hasOutdatedAgent(state, id));
   const name = state.node.get(nodeId ?? "")?.name;
   return name === undefined ? undefined : `the agent of ${name} is too old to copy data: run davit upgrade`;
 }

@@ -10,7 +10,7 @@ import type { BackupNote } from "../model/volumes/volume-backup.ts";
 /** A Docker volume on a node. */
 export type StoredVolume = {
   readonly name: string;
-  /** Absent if no agent has recorded a history, or if davit 0.2.0 replaced the data afterwards. */
+  /** Absent if no agent has recorded a history, or if the data was replaced without it afterwards. */
   readonly history?: DataHistory;
   readonly labels: Readonly<Record<string, string>>;
   /** Paths near the volume's mount point whose files are not in the volume, because the image declares a VOLUME there. */
@@ -53,7 +53,7 @@ export type RoleAssignment =
       readonly isCopied?: true;
     }
   /**
-   * Used only for a replica that has no history because davit 0.2.0 made it. `lineage` is the version of the data.
+   * Used only for a replica that is older than histories. `lineage` is the version of the data.
    * `dataId` identifies the primary data that the replica was copied from.
    */
   | { readonly role: "replica"; readonly lineage: Lineage; readonly dataId: string }

@@ -44,7 +44,7 @@ function putNetwork(
 }
 
 /**
- * Routes of 0.2.0 and earlier list a network's members, but not its owner. So a stack gets the network if the name says
+ * Old routes list a network's members, but not its owner. So a stack gets the network if the name says
  * so, or if it is alone there and not confined. Any other network is external, until a deployment defines it.
  */
 function ownerOf(name: string, routes: readonly RoutesSection[]): NetworkOwnership {

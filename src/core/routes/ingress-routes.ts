@@ -64,8 +64,7 @@ export function buildIngressSection(
 }
 
 /**
- * Returns the dashboard's ingress section, or undefined if it is disabled. Older agents treat it as a service without
- * tasks, and answer 503.
+ * Returns the dashboard's ingress section, or undefined if it is disabled.
  */
 export function buildDashboardSection(state: State): IngressRoutes | undefined {
   const settings = dashboardOf(state);

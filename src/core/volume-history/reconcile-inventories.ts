@@ -10,8 +10,6 @@ import { remainingRemovedVolumesWithData } from "../commands/volumes/kept-volume
 import { hasConfinedWriter } from "../facts/access/confined-stacks.ts";
 import { clusterOf, nodeName, putCluster } from "../facts/nodes/nodes.ts";
 import { hasRecordedData, tracksDataHistory } from "../facts/volumes/blocked-volumes.ts";
-import { primaryNodeOf } from "../facts/volumes/volume-replicas.ts";
-import { nodeSupports } from "../model/features.ts";
 import type { Cluster, Node, Volume } from "../model/records.ts";
 import type { UnreportedHost } from "../model/volumes/volume-pin.ts";
 import type { VolumeReplica } from "../model/volumes/volume-replica.ts";
@@ -155,7 +153,7 @@ export function lostReplicaVolumes(
 ): readonly string[] {
   const names = volumeIds.flatMap((id) => state.volume.get(id)?.name ?? []);
   const missing = names.filter(isGone);
-  // Replicas made by davit 0.2.0 omit empty volumes, so some of their volumes may never have existed.
+  // Old replicas omit empty volumes, so some of their volumes may never have existed.
   return syncsEmptyVolumes === true || missing.length === names.length ? missing : [];
 }
 
@@ -171,14 +169,6 @@ export function earlierReplicaTimeMs(state: State, replica: VolumeReplica, inven
 /** Returns the time of the replica's oldest volume, according to its node. */
 function reportedReplicaTimeMs(state: State, replica: VolumeReplica, inventory: Inventory): number | undefined {
   const { volumeIds, syncEndedAtMs } = replica;
-  // A sync from an old agent does not update the histories.
-  const primaryNodeId = primaryNodeOf(state, replica);
-  if (
-    primaryNodeId !== undefined &&
-    state.node.has(primaryNodeId) &&
-    !nodeSupports(state, primaryNodeId, "volumeOperations")
-  )
-    return undefined;
   const timesMs = volumeIds.flatMap((id) => {
     const { role, usedAtMs } = inventory?.get(state.volume.get(id)?.name ?? "")?.history ?? {};
     // After a move to the replica's node, the source's data is the replica. It is current however long it was unused.

@@ -170,7 +170,7 @@ function withForeignCopies(
 ): VolumePin {
   const { id, name } = volume;
   const previous = nodesWith(pin, "foreign");
-  // A second copy that davit 0.2.0 has made can be unmarked too.
+  // A second copy from before histories can be unmarked too.
   const replica = volumeReplicaOf(state, id);
   const ownNodeIds = [...holdersOf(pin), ...(replica?.snapshotAtMs === undefined ? [] : [replica.nodeId])];
   if (isMountedByGlobalService(state, volume)) return discard(pin, "foreign");

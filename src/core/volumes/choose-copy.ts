@@ -37,8 +37,8 @@ export function reportedLineages(copies: readonly DataCopy[]): readonly Lineage[
 
 /**
  * Checks the reported copies for conflicts with a pin that is known to be up to date. A pin without a lineage (list of
- * generations) is new, or was written by davit 0.2.0. The pinned data then counts as current regardless of the
- * histories, because 0.2.0 does not update histories.
+ * generations) is new, or is older than histories. The pinned data then counts as current regardless of the
+ * histories, because they may not have been updated.
  */
 export function checkCopiesAgainstPin(pin: VolumePin, copies: readonly DataCopy[]): CopyChoice {
   const { lineage } = pin;
@@ -64,7 +64,7 @@ export function checkCopiesAgainstPin(pin: VolumePin, copies: readonly DataCopy[
 
 /**
  * Checks the data that hosts of an earlier cluster have brought, where `checkCopiesAgainstPin` has no generations to
- * compare: the data is from davit 0.2.0, or the volume is so new that its pin has no lineage. The services may have
+ * compare: the data is older than histories, or the volume is so new that its pin has no lineage. The services may have
  * started with an empty volume before such a host joined, so a user must choose. Returns undefined if there is no such data.
  */
 export function checkJoinedCopies(
@@ -104,7 +104,7 @@ export function findNewestCopy(
   const candidates = new Set(isPinCurrent ? current : []);
   for (const { nodeId, history } of copies) {
     const isMounted = mountingNodeIds.includes(nodeId);
-    // If data has no history and the pin does not list its node, davit 0.2.0 copied the data there after the backup.
+    // If data has no history and the pin does not list its node, the data was copied there after the backup.
     const isUnlisted = !holdersOf(pin).includes(nodeId) && mountingNodeIds.length === 0;
     const isPinnedByOldVersion = pin.lineage === undefined && current.includes(nodeId);
     const isCandidate =

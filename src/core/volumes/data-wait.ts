@@ -11,7 +11,7 @@ const COPY_WAIT_MS = 60_000;
 /** How long any other peer is awaited. A peer that is running connects within this time. */
 const PEER_WAIT_MS = 15_000;
 
-/** Assignments from davit 0.3.0 do not say where copies are, so any node may have one. */
+/** Assignments that an outdated agent has stored may not say where copies are, so any node may have one. */
 const UNKNOWN_COPIES: OtherCopies = { nodeIds: [], hasBackup: true };
 
 export type DataWaitInput = {

@@ -34,7 +34,7 @@ export function isMissingOnNode(inventories: Inventories, nodeId: NodeId, name: 
 /**
  * Omits the volumes that were deleted and that Docker then created again, as `docker run -v` does, and those
  * that have become another, empty directory. Their data thus counts as missing.
- * A volume that a running task mounts is not omitted, because davit 0.2.0 starts tasks on such
+ * A volume that a running task mounts is not omitted, because old tasks may have started on such
  * volumes. `unmarked` means that a volume has neither a davit label nor a history file.
  */
 export function withoutRecreatedVolumes(state: State, nodeId: NodeId, inventory: Inventory): Inventory {
@@ -43,7 +43,7 @@ export function withoutRecreatedVolumes(state: State, nodeId: NodeId, inventory:
   for (const volume of state.volume.values()) {
     const { unmarked, history, isEmpty } = inventory.get(volume.name) ?? {};
     if (unmarked === undefined && !(history === undefined && isEmpty === true)) continue;
-    // A second copy that davit 0.2.0 has made can be unmarked too, so only an empty one counts as deleted.
+    // A second copy from before histories can be unmarked too, so only an empty one counts as deleted.
     const isLostReplica = unmarked?.isEmpty === true && volumeReplicaOf(state, volume.id)?.nodeId === nodeId;
     if ((isLostReplica || hadHistoryOn(state, volume, nodeId)) && !nodesUsingVolume(state, volume).includes(nodeId))
       remaining.delete(volume.name);

@@ -11,7 +11,7 @@ import { copyOn, nodesWith, pinOf } from "../facts/volumes/copies.ts";
 import { volumeReplicaOf } from "../facts/volumes/volume-replicas.ts";
 import { transferOf } from "../facts/volumes/volume-transfers.ts";
 import { isMountedByGlobalService } from "../facts/volumes/volume-users.ts";
-import { nodeSupports } from "../model/features.ts";
+import { hasOutdatedAgent } from "../model/features.ts";
 import type { Volume } from "../model/records.ts";
 import { includesGeneration, isNewGeneration } from "../model/volumes/data-history.ts";
 import type { State } from "../model/world.ts";
@@ -23,7 +23,7 @@ export function pendingRoleAssignments(
   inventories: Inventories,
   nodeId: NodeId,
 ): readonly AssignRoleRequest[] {
-  if (!nodeSupports(state, nodeId, "volumeOperations")) return [];
+  if (hasOutdatedAgent(state, nodeId)) return [];
   return [...state.volume.values()].flatMap((volume) => {
     const assignment = pendingRole(state, inventories, volume, nodeId);
     return assignment === undefined ? [] : [{ volume: volume.name, assignment }];

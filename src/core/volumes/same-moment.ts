@@ -6,7 +6,7 @@ import { DavitError } from "../base/errors.ts";
 
 export type SameMoment = NonNullable<NonNullable<VolumeView["replacedData"]>[number]["sameMoment"]>;
 
-/** The coordinator takes these from its records. For an older coordinator, the command line takes them from views. */
+/** The coordinator takes these from its records. */
 type MountFacts = {
   readonly volumeNames: readonly string[];
   readonly servicesOf: (volume: string) => readonly string[];

@@ -23,7 +23,7 @@ export function listSentFiles(state: State, files: SentFiles, hash: Hash): SentL
   };
 }
 
-/** davit 0.3.0 recorded no digest, but the files themselves. */
+/** Old records have no digest, but the files themselves. */
 export function withFirstDigest(state: State, volume: Volume, hash: Hash): Volume {
   const { folder } = volume;
   if (folder === undefined || folder.digest !== undefined) return volume;

@@ -50,7 +50,7 @@ export function recordUsedCopies(state: State): readonly Change[] {
 }
 
 /**
- * Derives the tie from the tasks. davit 0.2.0 wrote none, even if a global service had used the volume. If no task runs,
+ * Derives the tie from the tasks. Old pins have none, even if a global service had used the volume. If no task runs,
  * the most recent task counts.
  */
 function findTiedNodes(state: State, volume: Volume, pin: VolumePin): readonly NodeId[] {

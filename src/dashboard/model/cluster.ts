@@ -21,7 +21,7 @@ export type Cluster = {
   readonly jobs: ReadonlyMap<string, JobView>;
   readonly volumes: ReadonlyMap<string, VolumeView>;
   readonly certificates: ReadonlyMap<string, CertificateView>;
-  /** Undefined if the coordinator is too old to report problems. */
+  /** Undefined until the coordinator has reported them. */
   readonly problems: ReadonlyMap<string, ClusterProblem> | undefined;
 };
 

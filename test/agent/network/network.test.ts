@@ -4,7 +4,7 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { createVerifier } from "#auth/verifier.ts";
 import { asId, type TaskId } from "#core/base/ids.ts";
-import { FIRST_PROTOCOL } from "#core/model/features.ts";
+import { PREVIOUS_RELEASE } from "#core/model/features.ts";
 import type { MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "#core/model/network/routes.ts";
 import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { NetworkController, NetworkView } from "#ports/node-network.ts";
@@ -327,8 +327,8 @@ describe("routes on a node", () => {
 
 describe("the transfer of routes", () => {
   test.each([
-    [FIRST_PROTOCOL.packedRoutes - 1, false],
-    [FIRST_PROTOCOL.packedRoutes, true],
+    [PREVIOUS_RELEASE.protocol - 1, false],
+    [PREVIOUS_RELEASE.protocol, true],
   ])("an agent with protocol %i gets the coordinator's routes, packed: %s", async (protocol, isPacked) => {
     const { world, side } = await startAgent([new RecordingController("firewall")], undefined, protocol);
     const { link, session } = await connect(world, side);

@@ -129,7 +129,7 @@ describe("invalid input", () => {
     const cli = new Harness({ client: createClient({ kind: "socket", socketPath: "/nonexistent/davit.sock" }) });
     expect(await cli.run("node", "ls", "--json")).toBe(5);
     expect(JSON.parse(cli.stderr)).toMatchObject({
-      error: { code: "unavailable", wayOut: expect.stringContaining("davit up") },
+      error: { code: "unavailable", hint: expect.stringContaining("davit up") },
     });
     expect(cli.stdout).toBe("");
   });

@@ -206,14 +206,13 @@ describe("errors", () => {
     expect(renderError(new Error("oops"), true)).toMatch(/render\.test\.ts/);
   });
 
-  test("a JSON error has a code, a message, details and a hint, and repeats the hint in the legacy field wayOut", () => {
+  test("a JSON error has a code, a message, details and a hint", () => {
     expect(JSON.parse(renderErrorAsJson(error))).toEqual({
       error: {
         code: "unplaceable",
         message: error.message,
         hint: "give it a node",
-        wayOut: "give it a node",
-        details: [{ ...error.details[0], hint: "mend it", wayOut: "mend it" }],
+        details: [{ ...error.details[0], hint: "mend it" }],
       },
     });
     expect(JSON.parse(renderErrorAsJson("oops"))).toMatchObject({ error: { code: "internal", message: "oops" } });

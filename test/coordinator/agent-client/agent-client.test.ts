@@ -11,9 +11,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { createAgentCalls } from "#coordinator/agent-client/agent-calls.ts";
 import { createAgentShell } from "#coordinator/agent-client/agent-shell.ts";
 import { type AgentClient, createAgentClient } from "#coordinator/agent-client/client.ts";
-import { createVolumeOperations } from "#coordinator/agent-client/volume-operations.ts";
 import { matchAgentRoute } from "#core/protocol/agent-api.ts";
-import { encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
 import { WorldModel } from "#test/fakes/world-model.ts";
 
 const world = new WorldModel();
@@ -78,7 +76,6 @@ test("each request to an agent has the method, path, scope and body that release
   await calls.trafficStats(node);
   await calls.usage(node);
   await createAgentShell(client, node).exec(["cat"], { stdin: "input", timeoutMs: 5_000 });
-  (await client.openFrameStream(node, "hostStream", { query: { argv: '["tar"]' } })).destroy();
   await client.requestJson(node, "checkImage", { json: { reference: "a/b:1" } });
   await client.requestJson(node, "loadImage", { query: { reference: "a/b:1" }, bytes: [Buffer.from("archive")] });
   await client.requestJson(node, "pruneImages", { json: { references: [] } });
@@ -91,7 +88,6 @@ test("each request to an agent has the method, path, scope and body that release
     "GET /v1/ingress/figures Bearer agent:observe",
     "GET /v1/usage Bearer agent:observe",
     'POST /v1/host/command Bearer agent:host {"argv":["cat"],"timeoutMs":5000}\ninput',
-    "POST /v1/host/stream?argv=%5B%22tar%22%5D Bearer agent:host davit-exec",
     'POST /v1/images/offer Bearer agent:host {"reference":"a/b:1"}',
     "POST /v1/images/load?reference=a%2Fb%3A1 Bearer agent:host archive",
     'POST /v1/images/keep Bearer agent:host {"references":[]}',
@@ -155,20 +151,8 @@ test("a request times out while its node is still connecting, and is not sent af
 
 test.each([
   [{ detail: "any wording", kind: "staged_data_missing" }, "staged_data_missing"],
-  [{ detail: "the new data is not there any more" }, "staged_data_missing"],
   [{ detail: "no way" }, undefined],
-])("an agent's refusal keeps its kind, or gets it from the wording of 0.3.0: %j", async (response, kind) => {
+])("an agent's refusal keeps its kind: %j", async (response, kind) => {
   [status, problem] = [409, response];
   await expect(createAgentCalls(client).state(node)).rejects.toMatchObject({ code: "conflict", kind });
-});
-
-test("a restore that an agent of 0.3.0 refuses for the snapshot's layout fails with the kind of that error", async () => {
-  const error = { code: "conflict", message: "davit did not make backup 1a: its files are not in a folder _data" };
-  const frame = encodeExecFrame(EXEC_FRAME.exit, Buffer.from(JSON.stringify({ error })));
-  const socket = new Duplex({ read: () => undefined, write: (_bytes, _encoding, done) => done() });
-  socket.push(frame);
-  const operations = createVolumeOperations({ openFrameStream: async () => socket });
-  await expect(operations.call(node, "discardStaging", { staging: "s" })).rejects.toMatchObject({
-    kind: "foreign_layout",
-  });
 });

@@ -227,8 +227,6 @@ test("an invitation is refused until the cluster can take an edge node", async (
   const { gateway: _address, ...ordinaryNode } = nodeNamed("n1");
   model.state.node.set("n1", ordinaryNode);
   await expect(invite("pi1")).rejects.toThrow("the cluster has no gateway");
-  model.useOldAgent(asId("n2"), 7);
-  await expect(invite("pi1")).rejects.toThrow("the agent of n2 is too old");
   const record = clusterOf(model.state);
   model.state.cluster.set(record.id, { ...record, encryption: "off" });
   await expect(invite("pi1")).rejects.toThrow("--encryption off");

@@ -193,7 +193,6 @@ test("ten nodes accept a coordinator restored from an old backup, no container r
     files: { open: (path) => openStore({ dataDir: path, clock: cluster.clock }), replace: replaceStoreData },
     openNodeConnections: () => ({
       dialer: cluster.dialer,
-      readLegacyAgentState: () => Promise.reject(new Error("every agent is new")),
       close: () => undefined,
     }),
   });

@@ -102,7 +102,6 @@ function restorerFor(world: AgentWorld | undefined, changes: Partial<RestorerInp
     files: { open: (dataDir) => openStore({ dataDir, clock: CLOCK }), replace: replaceStoreData },
     openNodeConnections: () => ({
       close: () => undefined,
-      readLegacyAgentState: () => Promise.reject(new Error("no way in")),
       dialer: {
         openControlStream: async () => {
           if (world === undefined) throw new Error("no answer");
@@ -230,7 +229,6 @@ describe("davit restore", () => {
     };
     const connections = {
       close: () => undefined,
-      readLegacyAgentState: openControlStream,
       dialer: { openControlStream },
     };
     const restorer = restorerFor(undefined, { clock, openNodeConnections: () => connections });

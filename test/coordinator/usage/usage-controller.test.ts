@@ -10,7 +10,6 @@ import { expect, onTestFinished, test } from "vitest";
 import type { UsageView } from "#contract/monitoring/usage.ts";
 import { type HistoryFile, createHistoryFile } from "#coordinator/usage/history-file.ts";
 import { UsageController } from "#coordinator/usage/usage-controller.ts";
-import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
 import type { TaskCounters, UsageReading } from "#core/model/nodes/usage-counters.ts";
 import { historyView, METRIC_LENGTH } from "#core/usage/history.ts";
@@ -97,7 +96,6 @@ test("an edge node is asked for its usage only every ten minutes, and its histor
 });
 
 test.each([
-  ["is too old", () => Promise.reject(new DavitError("not_found", "404")), "run davit upgrade"],
   ["hangs", () => new Promise(() => undefined), "did not answer within 4 s"],
   ["sends nonsense", () => "<html>", "invalid usage statistics"],
 ])(

@@ -2,12 +2,10 @@
 
 import type { VolumeClientInput } from "#coordinator/volumes/clients/volume-client.ts";
 import { reasonOf } from "#core/base/errors.ts";
-import type { Node, Volume } from "#core/model/records.ts";
+import type { Node } from "#core/model/records.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { RUNTIME_DIR, STATE_DIR } from "#ssh/base/paths.ts";
 import { ScriptHost } from "#test/ssh/script-host.ts";
-
-export const VOLUME = { id: "v1", name: "data", labels: {} } as Volume;
 
 export class LocalNode extends ScriptHost {
   readonly node: Node;

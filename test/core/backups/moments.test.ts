@@ -19,13 +19,10 @@ function plan(shop: Shop, settings: Partial<BackupSpec> = {}, run: Partial<Backu
   return planMoment(state, volume, node, { id: asId("r"), kind: "backup", requestedAtMs: 0, ...run });
 }
 
-test("a backup tries one moment, except with `before`, with `pause: false`, or on an old agent", () => {
+test("a backup tries one moment, except with `before` or with `pause: false`", () => {
   const shop = new Shop();
   const kinds = [{}, { before: ["dump"] }, { pause: false }].map((settings) => plan(shop, settings).kind);
   expect(kinds).toEqual(["moment", "before", "live"]);
-  const { nodeStatus } = shop.world.state;
-  for (const status of nodeStatus.values()) nodeStatus.set(status.id, { ...status, protocol: 9 });
-  expect(plan(shop).kind).toBe("old_agent");
 });
 
 test("the volumes of one service share a moment, unless one has `after`", () => {

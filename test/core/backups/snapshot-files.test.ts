@@ -5,7 +5,6 @@ import { chooseFileReader, chooseSnapshot } from "#core/backups/files/choose-sna
 import { locatePath } from "#core/backups/files/locate-path.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
-import { FIRST_PROTOCOL } from "#core/model/features.ts";
 import { BackedUpCluster, on } from "#test/fakes/backed-up-cluster.ts";
 
 function locate({ state }: BackedUpCluster, path: string, slot = 1): string {
@@ -77,6 +76,6 @@ test("the node with the repository reads single files, unless it is too old, or 
       .name;
   expect([reader(n1), reader(n1, n2), reader(edge, n2), reader(edge, edge)]).toEqual(["n1", "n2", "n2", "e1"]);
   expect(() => reader(n1, edge)).toThrow("does not get their password");
-  cluster.useOldAgent(n2, FIRST_PROTOCOL.clusterBackups - 1);
+  cluster.useOldAgent(n2);
   expect(() => reader(n1, n2)).toThrow("the agent of n2 is too old");
 });

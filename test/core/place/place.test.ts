@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { asId, type NodeId } from "#core/base/ids.ts";
-import type { PortSpec, Probe, TaskTemplate } from "#core/model/services/service-spec.ts";
+import type { PortSpec, TaskTemplate } from "#core/model/services/service-spec.ts";
 import { ClusterUsage } from "#core/place/cluster-usage.ts";
 import { templateKeyOf } from "#core/place/node-usage.ts";
 import { explainPlacement, place, type Placement } from "#core/place/place.ts";
@@ -73,21 +73,10 @@ describe("filters", () => {
     ],
     ["a node of another platform", () => undefined, placing({ platforms: ["linux/arm64"] }), "cannot run linux/arm64"],
     [
-      "a node whose agent does not know the health check",
-      () => undefined,
-      template({ health: { ...template().health, probe: { kind: "semaphore" } as unknown as Probe } }),
-      "has an agent that does not support semaphore health checks: run davit upgrade",
-    ],
-    [
-      "a node whose agent does not know folders",
-      (world, id) => world.useOldAgent(id, 1),
-      template({
-        container: {
-          ...template().container,
-          mounts: [{ kind: "folder", name: "./conf", target: "/conf", parts: ["a"] }],
-        },
-      }),
-      "has an agent that does not support folders of a stack: run davit upgrade",
+      "a node whose agent is outdated",
+      (world, id) => world.useOldAgent(id),
+      template(),
+      "has an agent older than 0.6.0: run davit upgrade",
     ],
     ["a node with too few processors", () => undefined, reserving(4.5), "lacks 4.5 CPUs free"],
     ["a node with too little memory", () => undefined, reserving(0, 2 ** 40), "lacks 1048576 MiB of memory free"],

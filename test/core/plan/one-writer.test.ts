@@ -88,7 +88,6 @@ class Scene {
 
 describe("placement", () => {
   test.each([
-    [{ protocol: 5 }, "has an agent that does not support on_lease_lost: stop: run davit upgrade"],
     [{}, "has no working watchdog for on_lease_lost: stop (its agent has none: run davit upgrade)"],
     [{ watchdog: { problem: "it does not run" } }, "has no working watchdog for on_lease_lost: stop (it does not run)"],
   ])("a task with a lease waits for a node with a working watchdog, and says why (%j)", (facts, reason) => {
@@ -97,7 +96,7 @@ describe("placement", () => {
     scene.deploy(writer(), serviceOf("shop", "web"));
     expect(scene.task().waitReason).toContain(reason);
     expect([scene.task().nodeId, scene.task("web").nodeId]).toEqual([undefined, "n1"]);
-    scene.report("n1", { protocol: 6, watchdog: {} });
+    scene.report("n1", { watchdog: {} });
     scene.advance(1_000);
     expect(scene.task().nodeId).toBe("n1");
   });

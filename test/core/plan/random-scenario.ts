@@ -5,6 +5,7 @@ import * as fc from "fast-check";
 import { expect } from "vitest";
 import { asId, type NodeId } from "#core/base/ids.ts";
 import { rebalance } from "#core/commands/services/rebalance.ts";
+import { PREVIOUS_RELEASE } from "#core/model/features.ts";
 import type { PlacementSpec, ServiceMode, TaskTemplate } from "#core/model/services/service-spec.ts";
 import type { UpdatePolicy, UpdateStrategy } from "#core/model/services/update-policy.ts";
 import { applyChanges } from "#core/model/world.ts";
@@ -207,7 +208,7 @@ export class RandomScenario {
   constructor() {
     for (const name of NODES) this.model.node(name, name === "n1" ? { disk: "ssd" } : {});
     this.model.volume("data");
-    this.model.useOldAgent(asId("n4"));
+    this.model.useOldAgent(asId("n4"), PREVIOUS_RELEASE.protocol);
   }
 
   apply(event: ScenarioEvent): void {

@@ -33,10 +33,7 @@ export async function restoreCoordinator({ machine, simulation }: Cluster, backu
       (keys) => signerBy(() => keys()[0]?.id ?? ""),
     ),
   });
-  const readLegacyAgentState = (): Promise<never> => Promise.reject(new Error("no agent is that old"));
-  const results = await queryNodes({ dialer: machine.dialer(lifetime), agentAuth, clock, readLegacyAgentState }, [
-    ...state.node.values(),
-  ]);
+  const results = await queryNodes({ dialer: machine.dialer(lifetime), agentAuth, clock }, [...state.node.values()]);
   lifetime.end();
   const reports = new Map(results.flatMap(({ node, report }) => (report === undefined ? [] : [[node.id, report]])));
   const newId = idSourceFrom(idFromBytes(machine.chance.port.bytes(ID_BYTES)));

@@ -2,7 +2,7 @@
 
 import { asId } from "#core/base/ids.ts";
 import { parseCidr } from "#core/base/ip-address.ts";
-import { FIRST_PROTOCOL } from "#core/model/features.ts";
+import { PREVIOUS_RELEASE } from "#core/model/features.ts";
 import { meshAddress, nextSubnet } from "#core/model/network/subnets.ts";
 import type { Change } from "#core/model/records.ts";
 import { applyChanges, type State } from "#core/model/world.ts";
@@ -141,7 +141,7 @@ export class Cluster {
       resources: { cpus, memoryBytes: cpus * 2_000_000_000, generic: {} },
       issuerKeys: [publicKey(FIRST_KEY)],
       // Every fourth agent is outdated, as during a rolling upgrade.
-      protocol: isOutdated ? FIRST_PROTOCOL.preparation - 1 : PROTOCOL_VERSION,
+      protocol: isOutdated ? PREVIOUS_RELEASE.protocol : PROTOCOL_VERSION,
       site: edgeSites?.[number - nodes - 1],
     });
     this.hosts.set(host.address, host);

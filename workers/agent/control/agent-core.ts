@@ -420,7 +420,7 @@ export class AgentCore implements SharedSessionState {
 
   /**
    * Asks the coordinator for the images that this node must not delete, even when its space is short.
-   * Resolves with undefined if the coordinator is disconnected or too old to support the request.
+   * Resolves with undefined if the coordinator is disconnected or does not answer.
    */
   fetchKeptImages(): Promise<readonly string[] | undefined> {
     return new Promise((resolve) => {

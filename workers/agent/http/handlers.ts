@@ -20,7 +20,6 @@ import type { HttpHandlerContext } from "./context.ts";
 import { serveCopy } from "./copy.ts";
 import { serveExec } from "./exec.ts";
 import { runHostCommand } from "./host-command.ts";
-import { serveHostStream } from "./host-stream.ts";
 import { checkLogin, inspectImage, loadImage, resolveImage } from "./images.ts";
 import { sendLogs } from "./logs.ts";
 import { handleMeasurePeer } from "./peers.ts";
@@ -122,7 +121,6 @@ const HANDLERS: {
   },
   usage: { format: "json", handle: readUsage },
   hostCommand: { format: "json", isLongRunning: true, handle: (_context, { bytes }) => runHostCommand(bytes) },
-  hostStream: { format: "frames", handle: (_context, { query }, socket, head) => serveHostStream(query, socket, head) },
   volumeOperation: {
     format: "frames",
     handle: async ({ volumeOperationDeps }, { query }, socket, head) => {

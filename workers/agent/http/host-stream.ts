@@ -1,29 +1,20 @@
-// Runs a program on this host as root and streams its input and output to the coordinator, to copy volume data. The
+// Runs a program on this host as root and streams its input and output to the coordinator, for `davit cp`. The
 // stream uses the same frames as `exec` in a container. Both directions apply backpressure, and the program is killed
 // when the connection closes.
 
 import { spawn } from "node:child_process";
 import type { Duplex } from "node:stream";
-import { type HostStreamExit, type QueryReader, UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
+import { type HostStreamExit, UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
 import { EXEC_FRAME, encodeExecFrame, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
 import { HOST_ENVIRONMENT } from "../os/run-command.ts";
-import { readArgv } from "./exec.ts";
 
 /** How much of the end of the program's stderr is kept for the exit frame. */
 const MAX_STDERR_CHARS = 4_096;
 
 /**
  * Runs until the program exits or the connection closes. The exit frame has the end of the program's error output in
- * its `said` field. If the request names no program, throws before the HTTP connection is upgraded.
+ * its `said` field.
  */
-export async function serveHostStream(
-  query: QueryReader<"hostStream">,
-  socket: Duplex,
-  initialBytes: Uint8Array,
-): Promise<void> {
-  await streamProgram(readArgv(query.get("argv")), socket, initialBytes);
-}
-
 export async function streamProgram(
   [program = "", ...args]: readonly string[],
   socket: Duplex,

@@ -18,7 +18,7 @@ import { MeshTraffic } from "./mesh-traffic.ts";
 import { PeerHealth } from "./peer-health.ts";
 import { planWatching, ringAfter } from "./watch-plan.ts";
 
-/** How often the endpoints of a silent peer are probed. Agents up to version 0.2.0 also need a report this often. */
+/** How often the endpoints of a silent peer are probed. A peer that accepts no heartbeats needs a report this often. */
 export const PEER_INTERVAL_MS = 500;
 const ACK_POLL_MS = 50;
 /** The limit on concurrent probes. */

@@ -6,8 +6,7 @@ import type { ShuttingDownFrame } from "#core/protocol/frames.ts";
 import type { Clock } from "#ports/clock.ts";
 
 /**
- * The timeout for the coordinator's first response. If none arrives in time, the coordinator is either stuck or too old
- * for this feature.
+ * The timeout for the coordinator's first response. If none arrives in time, the coordinator is stuck.
  */
 export const FIRST_RESPONSE_TIMEOUT_MS = 5_000;
 /**

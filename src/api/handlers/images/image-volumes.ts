@@ -7,7 +7,6 @@ import { runningContainersByService } from "#core/facts/services/running-contain
 import { isPlacedOtherwise } from "#core/facts/volumes/host-folders.ts";
 import { tyingImagePaths } from "#core/facts/volumes/image-volumes.ts";
 import { dataOf } from "#core/facts/volumes/task-data.ts";
-import { nodeSupports } from "#core/model/features.ts";
 import type { Service } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { Backend } from "../../backend/backend.ts";
@@ -21,7 +20,6 @@ export async function unmountedVolumes(backend: Backend, stack: string): Promise
     const inspection = await backend.inspectImage(nodeId, { image, containerId }).catch(() => undefined);
     const { state } = backend.world();
     const service = state.service.get(version.serviceId);
-    const isKept = nodeSupports(state, nodeId, "localPaths");
     const mayTie =
       service !== undefined &&
       state.node.size > 1 &&
@@ -30,7 +28,7 @@ export async function unmountedVolumes(backend: Backend, stack: string): Promise
       mayTie && tyingImagePaths({ ...version.spec, mode: service.mode }, [path]).length > 0;
     return (inspection?.volumes ?? [])
       .filter((path) => !mounts.some(({ target }) => posix.resolve("/", target) === path))
-      .map((path) => ({ service: version.spec.name, path, ...(isKept && { tiesService: tiesService(path) }) }));
+      .map((path) => ({ service: version.spec.name, path, tiesService: tiesService(path) }));
   });
   return (await Promise.all(views)).flat();
 }

@@ -1,9 +1,8 @@
-// Asks the nodes which logs they have, and selects the logs that a request asks for. An older agent cannot list or
-// archive logs, so its list is derived from the coordinator's task records.
+// Asks the nodes which logs they have, and selects the logs that a request asks for.
 
 import { isAllowed, stackOfScopes } from "#auth/roles.ts";
 import type { LogNote } from "#contract/services/tasks.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { isLost, isOfflineEdgeNode } from "#core/facts/nodes/nodes.ts";
 import { isEdgeNode } from "#core/facts/nodes/sites.ts";
@@ -31,7 +30,6 @@ const EDGE_TIMEOUT_MS = 8_000;
 /** A node's response. If `kind` is "listed", `nowMs` is the node's time when it made the list. */
 export type NodeListing = { readonly node: Node; readonly logs: readonly NodeLog[] } & (
   | { readonly kind: "listed"; readonly nowMs: number }
-  | { readonly kind: "oldAgent" }
   | { readonly kind: "failed"; readonly reason: string }
 );
 
@@ -52,7 +50,7 @@ export async function findLogs(deps: ApiDependencies, actor: Actor, selection: L
   );
   const listings = await Promise.all(
     nodes.map((node) => {
-      const listing = listLogs(deps, node, selection, taskLogs);
+      const listing = listLogs(deps, node, selection);
       return isEdgeNode(node) && nodes.length > 1 ? withEdgeTimeout(deps, node, listing) : listing;
     }),
   );
@@ -62,7 +60,7 @@ export async function findLogs(deps: ApiDependencies, actor: Actor, selection: L
   const logs = selected.filter(
     (log) => stack === undefined || isAllowed(actor.scopes, "api:deploy", log.stack) || state.task.has(log.taskId),
   );
-  const notes = listings.flatMap((listing) => warningOf(listing, queriesAllNodes || selection.includesHistory) ?? []);
+  const notes = listings.flatMap((listing) => warningOf(listing) ?? []);
   if (logs.length < selected.length)
     notes.push({ message: `this token is for the stack ${stack}, so it cannot read deleted tasks of other stacks` });
   return { listings, logs, notes };
@@ -81,7 +79,6 @@ async function listLogs(
   { backend }: ApiDependencies,
   node: Node,
   { stack, services }: LogSelection,
-  taskLogs: readonly NodeLog[],
 ): Promise<NodeListing> {
   if (isLost(backend.world(), node.id)) return { kind: "failed", node, logs: [], reason: "the node is down" };
   if (isOfflineEdgeNode(backend.world(), node.id)) return { kind: "failed", node, logs: [], reason: "it is offline" };
@@ -91,22 +88,11 @@ async function listLogs(
     const { state } = backend.world();
     return { kind: "listed", node, nowMs, logs: logs.map((log) => toNodeLog(state, node, log)) };
   } catch (error) {
-    if (!(error instanceof DavitError) || error.code !== "not_found")
-      return { kind: "failed", node, logs: [], reason: reasonOf(error) };
-    // An older agent keeps the containers of the current and the previous attempt.
-    const logs = taskLogs
-      .filter((log) => log.node.id === node.id)
-      .flatMap((log) => (log.attempt > 1 ? [{ ...log, attempt: log.attempt - 1 }, log] : [log]));
-    return { kind: "oldAgent", node, logs };
+    return { kind: "failed", node, logs: [], reason: reasonOf(error) };
   }
 }
 
-function warningOf(listing: NodeListing, needsArchive: boolean): LogNote | undefined {
+function warningOf(listing: NodeListing): LogNote | undefined {
   const node = listing.node.name;
-  if (listing.kind === "failed") return { node, message: `logs of ${node} are missing: ${listing.reason}` };
-  if (listing.kind === "listed" || !needsArchive) return undefined;
-  return {
-    node,
-    message: `logs of removed containers on ${node} are missing: its agent is too old to keep them; run davit upgrade`,
-  };
+  return listing.kind === "failed" ? { node, message: `logs of ${node} are missing: ${listing.reason}` } : undefined;
 }

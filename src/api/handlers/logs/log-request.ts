@@ -61,7 +61,7 @@ export class LogRequest {
     }
   }
 
-  /** Reads a task's log from the endpoint that all agent versions support. That endpoint cannot filter. */
+  /** Reads a task's log from the endpoint that can follow it. That endpoint cannot filter. */
   async *readUnfilteredTaskLog(log: NodeLog, options: TaskLogOptions): AsyncGenerator<readonly LogLine[]> {
     const batches = this.readFromNode<TaskLogLine>(log.node, (onLine, signal) =>
       this.deps.backend.taskLogs(asId<"task">(log.taskId), options, onLine, signal),

@@ -1,12 +1,12 @@
 // Sends the past lines of the selected logs, sorted by time. Each node filters and sorts its own lines, and the
-// coordinator merges them. Older agents cannot filter, so the coordinator filters their lines.
+// coordinator merges them.
 
 import type { LogLine } from "#contract/services/tasks.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { toLogTime } from "#core/logs/line-filter.ts";
-import { limitToLast, mergeByTime, mergeLogs } from "#core/logs/merge-lines.ts";
-import { type NodeLog, toNodeLog } from "#core/logs/select-logs.ts";
+import { limitToLast, mergeByTime } from "#core/logs/merge-lines.ts";
+import type { NodeLog } from "#core/logs/select-logs.ts";
 import type { Node } from "#core/model/records.ts";
 import { logKey, type ReadLogsMessage } from "#core/protocol/log-calls.ts";
 import type { FoundLogs } from "./find-logs.ts";
@@ -21,9 +21,7 @@ export async function sendPastLines(request: LogRequest, { listings, logs }: Fou
   const sources = listings.flatMap((listing) => {
     const { node } = listing;
     const onNode = logs.filter((log) => log.node.id === node.id && (log.lastLineAtMs ?? Infinity) >= sinceMs);
-    if (onNode.length === 0) return [];
-    if (listing.kind !== "listed")
-      return { notBefore: "", open: () => readFromOldAgent(request, node, onNode, positions) };
+    if (onNode.length === 0 || listing.kind !== "listed") return [];
     const now = toLogTime(listing.nowMs);
     for (const { taskId } of onNode) positions.set(taskId, now);
     return request.query.tail === 0 ? [] : { notBefore: "", open: () => searchOnNode(request, node, onNode, now) };
@@ -67,46 +65,5 @@ async function* searchOnNode(
     }
   } catch (error) {
     warn(reasonOf(error));
-  }
-}
-
-function readFromOldAgent(
-  request: LogRequest,
-  node: Node,
-  logs: readonly NodeLog[],
-  positions: ReadPositions,
-): AsyncIterable<readonly LogLine[]> {
-  const { state } = request.deps.backend.world();
-  return mergeLogs(
-    logs,
-    (log, tail) => readAttempt(request, toNodeLog(state, node, log), tail, positions),
-    request.query,
-  );
-}
-
-async function* readAttempt(
-  request: LogRequest,
-  log: NodeLog,
-  tail: number | undefined,
-  positions: ReadPositions,
-): AsyncGenerator<readonly LogLine[]> {
-  const { since, until, grep } = request.filter;
-  const options = {
-    follow: false,
-    attempt: log.attempt,
-    ...optionalField("since", since),
-    // The agent applies `tail` before the filter. At least one line is read, to learn where the log ends.
-    ...(tail !== undefined && until === undefined && grep === undefined && { tail: Math.max(1, tail) }),
-  };
-  try {
-    for await (const lines of request.readUnfilteredTaskLog(log, options)) {
-      const at = lines.at(-1)?.at ?? "";
-      if (at > (positions.get(log.taskId) ?? "")) positions.set(log.taskId, at);
-      yield await request.applyFilter(lines);
-    }
-  } catch (error) {
-    // The attempt had no container, or it was removed.
-    if (error instanceof DavitError && error.code === "not_found") return;
-    request.sendNote({ node: log.node.name, message: `${log.task} on ${log.node.name}: no log: ${reasonOf(error)}` });
   }
 }

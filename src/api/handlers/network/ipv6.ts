@@ -2,7 +2,7 @@
 
 import type * as contract from "#contract/network/ipv6.ts";
 import { setIpv6 } from "#core/commands/cluster/cluster-settings.ts";
-import { clusterOf, nodeNamesWithout } from "#core/facts/nodes/nodes.ts";
+import { clusterOf, outdatedNodeNames } from "#core/facts/nodes/nodes.ts";
 import type { State } from "#core/model/world.ts";
 import { type Handlers, mutate } from "../../server/bind.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
@@ -20,6 +20,6 @@ export function ipv6Handlers(deps: ApiDependencies): Handlers<typeof contract> {
 function ipv6View(state: State): contract.Ipv6View {
   return {
     enabled: clusterOf(state).ipv6 === true,
-    olderNodes: nodeNamesWithout(state, "ipv6"),
+    olderNodes: outdatedNodeNames(state),
   };
 }

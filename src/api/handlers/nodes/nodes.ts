@@ -31,7 +31,7 @@ import {
   removedNodeView,
   toNodeView,
 } from "../../views/nodes/node-views.ts";
-import { defaultAcceptedRisk, prepareDeletionCheck } from "../volumes/deletion-guard.ts";
+import { DEFAULT_ACCEPTED_RISK, prepareDeletionCheck } from "../volumes/deletion-guard.ts";
 
 export function nodeHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return {
@@ -170,10 +170,10 @@ function hostOperationHandlers(deps: ApiDependencies) {
         return { node: toNodeView(deps, findNode(deps, id)) };
       });
     },
-    "DELETE /v1/nodes/{ref}": async ({ params, query, actor, ifMatch, c }) => {
+    "DELETE /v1/nodes/{ref}": async ({ params, query, actor, ifMatch }) => {
       const node = findNode(deps, params.ref);
       checkRecordVersion(node.name, node, ifMatch);
-      const { force = false, volumes = false, accept = defaultAcceptedRisk(c) } = query;
+      const { force = false, volumes = false, accept = DEFAULT_ACCEPTED_RISK } = query;
       const checkData = async (): Promise<void> => {
         if (!volumes) return;
         const check = await prepareDeletionCheck(deps, actor, { kind: "node", node: node.name }, accept);

@@ -4,7 +4,7 @@
 import { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { Command } from "#core/commands/base/command.ts";
-import { nodesWithoutOneOffSupport, removeOneOffs } from "#core/commands/stacks/one-off.ts";
+import { removeOneOffs } from "#core/commands/stacks/one-off.ts";
 import { isOnLostNode } from "#core/facts/services/tasks.ts";
 import type { Service, Task } from "#core/model/records.ts";
 import { runKey } from "#core/model/services/job.ts";
@@ -83,12 +83,7 @@ function preparationOf(world: World, serviceId: string): Preparation {
     (candidate) => candidate.serviceId === serviceId && candidate.desired === "running",
   );
   if (task === undefined) return { kind: "waiting" };
-  if (task.waitReason !== undefined) {
-    const outdatedNodes = nodesWithoutOneOffSupport(state).map(({ name }) => name);
-    const upgradeHint =
-      outdatedNodes.length === 0 ? "" : `; ${outdatedNodes.join(", ")} can run it only after davit upgrade`;
-    return { kind: "failed", reason: `no node can run it: ${task.waitReason}${upgradeHint}` };
-  }
+  if (task.waitReason !== undefined) return { kind: "failed", reason: `no node can run it: ${task.waitReason}` };
   const status = state.taskStatus.get(task.id);
   if (status?.state === "ready" && !isOnLostNode(world, task)) return { kind: "ready", task };
   return { kind: "waiting" };

@@ -6,8 +6,8 @@ import { optionalField } from "#core/base/optional-field.ts";
 import { programOf } from "#core/base/program-name.ts";
 import { findByNameOrId, resolveService, resolveTask } from "#core/commands/base/resolve.ts";
 import { rebalance } from "#core/commands/services/rebalance.ts";
-import { nodesWithoutOneOffSupport } from "#core/commands/stacks/one-off.ts";
 import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
+import { isOutdated } from "#core/model/features.ts";
 import type { Task } from "#core/model/records.ts";
 import type { TaskExecOptions } from "../../backend/backend.ts";
 import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "../../server/bind.ts";
@@ -62,8 +62,8 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
         ...optionalField("workingDir", workdir),
         ...(env === undefined ? {} : { env: parseEnv(env) }),
       };
-      // An agent that is too old for one-off containers also cannot set variables for a command.
-      if (env !== undefined && nodesWithoutOneOffSupport(backend.world().state).some(({ id }) => id === task.nodeId))
+      // An outdated agent may run the command without the variables.
+      if (env !== undefined && isOutdated(backend.world().state.nodeStatus.get(task.nodeId ?? "")))
         throw new DavitError("not_supported", `the agent of ${view.node} is too old to set variables for a command`, {
           hint: "run davit upgrade, or prefix the command with 'env NAME=value'",
         });

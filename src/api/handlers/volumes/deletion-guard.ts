@@ -10,17 +10,12 @@ import type { State, World } from "#core/model/world.ts";
 import { checkDeletion, copiesAtRisk, type Deletion } from "#core/volumes/check-deletion.ts";
 import { allCopies, copyRisks, type DataFacts, volumesToMeasure } from "#core/volumes/data-risk.ts";
 import { answerWithin } from "../../backend/answer-within.ts";
-import type { Actor, ApiContext } from "../../server/context.ts";
+import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { keptVolumesOn, SIZES_TIMEOUT_MS, volumeSizes, volumeViews } from "../../views/volumes/volume-views.ts";
 
-/** These command lines cannot send `accept`. They ask their user first, and their `--force` must keep working. */
-const COMMAND_LINE_WITHOUT_ACCEPT = /^davit\/0\.[1-3]\./;
-
-/** Returns what a request without `accept` accepts. It names its data, which is enough for `own_writes`. */
-export function defaultAcceptedRisk({ req }: ApiContext): AcceptedRisk {
-  return COMMAND_LINE_WITHOUT_ACCEPT.test(req.header("user-agent") ?? "") ? "maybe_last" : "own_writes";
-}
+/** What a request without `accept` accepts. It names its data, which is enough for `own_writes`. */
+export const DEFAULT_ACCEPTED_RISK: AcceptedRisk = "own_writes";
 
 /** Combines the coordinator's records with what the nodes have measured. */
 export function dataFacts(world: World, sizes: readonly VolumeSizeView[], nowMs: number): DataFacts {

@@ -11,7 +11,7 @@ import { confinedPatternsOf } from "#core/facts/access/confined-stacks.ts";
 import { specOf } from "#core/facts/services/current-version.ts";
 import { copiesWith, nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 import { currentEditOf, isConfiguration } from "#core/facts/volumes/sent-files.ts";
-import { type Feature, supports, nodeSupports } from "#core/model/features.ts";
+import { PREVIOUS_RELEASE, type Feature, supports } from "#core/model/features.ts";
 import type { Volume } from "#core/model/records.ts";
 import { isStackName } from "#core/model/services/stack-name.ts";
 import { matchesStack } from "#core/model/services/stack-name.ts";
@@ -46,9 +46,7 @@ export function localPathHandlers(
           stack === name && folder?.isFile === true ? folder.path : [],
         ),
         supportsSubpaths: [...state.nodeStatus.values()].every(
-          (status) =>
-            supports(status, "localPaths") &&
-            (!isConfined || Number.parseInt(status.engineVersion) >= FIRST_DOCKER_WITH_SUBPATHS),
+          (status) => !isConfined || Number.parseInt(status.engineVersion) >= FIRST_DOCKER_WITH_SUBPATHS,
         ),
       };
     },
@@ -63,7 +61,7 @@ function listingHandlers(deps: ApiDependencies): Pick<Handlers<typeof contract>,
       const world = backend.world();
       const volume = exportableVolume(deps, actor, ref);
       const withDigest = backend.dryRun((state, { hashBytes }) => unchanged(withFirstDigest(state, volume, hashBytes)));
-      const takesEdits = nodesSupport(world.state, volume, "sentFiles");
+      const takesEdits = nodesSupport(world.state, volume, PREVIOUS_RELEASE.protocol);
       const lastSent = currentEditOf(world.state, volume) ?? withDigest.folder;
       const sent = {
         ...optionalField("sentDigest", lastSent?.digest),
@@ -107,7 +105,7 @@ function reportedWrites(state: State, volume: Volume): boolean | undefined {
   return copiesWith(pinOf(state, volume.id), "current").some(({ content }) => content === "written") || undefined;
 }
 
-function nodesSupport(state: State, { id, folder }: Volume, feature: Feature): boolean {
+function nodesSupport(state: State, { id, folder }: Volume, feature: Feature | number): boolean {
   const nodeIds = nodesWith(pinOf(state, id), "current").filter((nodeId) => state.node.has(nodeId));
-  return folder !== undefined && nodeIds.every((nodeId) => nodeSupports(state, nodeId, feature));
+  return folder !== undefined && nodeIds.every((nodeId) => supports(state.nodeStatus.get(nodeId), feature));
 }

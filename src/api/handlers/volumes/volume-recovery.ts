@@ -17,7 +17,6 @@ import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
 import { nodeName } from "#core/facts/nodes/nodes.ts";
 import { primaryNodeOf, volumeReplicaOf } from "#core/facts/volumes/volume-replicas.ts";
 import { transferOf } from "#core/facts/volumes/volume-transfers.ts";
-import { nodeSupports } from "#core/model/features.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { State, World } from "#core/model/world.ts";
 import { lostReplicaVolumes } from "#core/volume-history/reconcile-inventories.ts";
@@ -100,11 +99,9 @@ function useHandler(
       volumeNamesOnNode: new Set(names).difference(new Set(missing)),
     });
     const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), use);
-    if (nodeSupports(backend.world().state, nodeId, "volumeOperations")) {
-      // The command's own refusals come first, because they name the service instead of its container.
-      backend.dryRun(command);
-      await backend.checkOldData(nodeId, originalName ?? name, originalName && name);
-    }
+    // The command's own refusals come first, because they name the service instead of its container.
+    backend.dryRun(command);
+    await backend.checkOldData(nodeId, originalName ?? name, originalName && name);
     if (dryRun) {
       const { state } = backend.world();
       const { switchesWith: _onAllNodes, ...view } = volumeView(state, find(backend.dryRun(command).id));

@@ -9,7 +9,7 @@ import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts"
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { volumeDeletionViews, volumeSizes, volumeView, volumeViews } from "../../views/volumes/volume-views.ts";
-import { dataFacts, defaultAcceptedRisk, prepareDeletionCheck, withCheck } from "./deletion-guard.ts";
+import { dataFacts, DEFAULT_ACCEPTED_RISK, prepareDeletionCheck, withCheck } from "./deletion-guard.ts";
 import { localPathHandlers } from "./local-paths.ts";
 import { volumeDataHandlers } from "./volume-data.ts";
 import { recoveryHandlers } from "./volume-recovery.ts";
@@ -48,13 +48,13 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
       await mutate(deps, actor, "volume.remove", command);
       return undefined;
     },
-    "DELETE /v1/volumes/{ref}/old-copies": async ({ params, query, actor, ifMatch, c }) => {
+    "DELETE /v1/volumes/{ref}/old-copies": async ({ params, query, actor, ifMatch }) => {
       const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
       requireStackAccess(deps, actor, "volume.remove_old_copies", stack);
       const nodes = backend.world().state.node.values();
       const node = query.node === undefined ? undefined : findByNameOrId("node", nodes, query.node);
       const deletion = { kind: "old_copies", volume: name, node: node?.name } as const;
-      const check = await prepareDeletionCheck(deps, actor, deletion, query.accept ?? defaultAcceptedRisk(c));
+      const check = await prepareDeletionCheck(deps, actor, deletion, query.accept ?? DEFAULT_ACCEPTED_RISK);
       const remove = withCheck(removeStaleData(id, node?.id), check);
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), remove);
       await mutate(deps, actor, "volume.remove_old_copies", command);

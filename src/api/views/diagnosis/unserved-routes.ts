@@ -8,7 +8,7 @@ import type { ServiceSummary } from "./service-summary.ts";
 
 type UnservedRoute = { readonly route: string; readonly taskId: TaskId; readonly reason: string };
 
-/** A healthy task works unless its agent reports the port as closed. Older agents report no ports. */
+/** A healthy task works unless its agent reports the port as closed.  */
 export function unservedRoutes(world: World, summary: ServiceSummary): readonly UnservedRoute[] {
   const { state } = world;
   const { service, version, serving, healthy } = summary;

@@ -8,12 +8,7 @@ import { hasSameOriginAsLastBackup } from "#core/backups/kept-backups.ts";
 import { missingBackupCause } from "#core/backups/presence.ts";
 import { backupOnOwnNode, restoredBackupOf } from "#core/backups/protection.ts";
 import { backupSettingsErrors } from "#core/backups/settings-errors.ts";
-import {
-  backupFailureCauseOf,
-  newerBackupWarning,
-  type PreviousBackup,
-  repositoryOf,
-} from "#core/backups/volume-backups.ts";
+import { newerBackupWarning, type PreviousBackup, repositoryOf } from "#core/backups/volume-backups.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { failureRemedy, obstacleRemedy, warningRemedy } from "#core/commands/backups/backup-remedies.ts";
 import { lacksRecoveryPassword } from "#core/commands/backups/backup-secrets.ts";
@@ -50,7 +45,7 @@ function ownBackupView(state: State, volume: Volume): VolumeBackupView | undefin
   if (volume.perReplica === true || (record === undefined && volume.backup === undefined)) return undefined;
   const { lastBackup, nextRuns: dueTimes, run, lastFailures: failuresByKind = {} } = record ?? {};
   const failures = Object.entries(failuresByKind).map(([kind, failure]) => {
-    const cause = optionalField("cause", backupFailureCauseOf(failure));
+    const cause = optionalField("cause", failure.cause);
     return {
       kind: kind as BackupRun["kind"],
       at: toIsoTime(failure.atMs),

@@ -1,7 +1,7 @@
 // Runs `davit backup` without a file: sets, changes or ends the backups of the whole cluster, or makes one now.
 
 import type { ClusterBackupChange, ClusterBackupPreview, ClusterBackupView } from "#contract/cluster/backups.ts";
-import { DavitError, rethrowAsTooOld } from "#core/base/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { quoteWord } from "#core/base/shell-word.ts";
@@ -37,9 +37,7 @@ export async function backUpCluster(context: CliContext, flags: ClusterBackupFla
       hint: "run davit backup --force afterwards",
     });
   const client = await context.client();
-  const before = await client("GET /v1/cluster-backup").catch(
-    rethrowAsTooOld("the coordinator is too old to back up the whole cluster", "run davit upgrade"),
-  );
+  const before = await client("GET /v1/cluster-backup");
   if (flags.off) {
     const ended = await client("DELETE /v1/cluster-backup");
     return flags.json

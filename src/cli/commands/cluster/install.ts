@@ -65,8 +65,8 @@ async function installUnit(this: CliContext, installFlags: InstallFlags): Promis
   const isNewCluster = !["davit.db", MEMBER_FILE].some((name) => existsSync(`${dataDir}/${name}`));
   mkdirSync(dataDir, { recursive: true, mode: 0o700 });
   writeFileIfChanged(this, OPTIONS_FILE, renderOptions(flags));
-  // The options file is written before the systemd unit. A unit from version 0.1.0 contains its own options, so it
-  // stays valid until it is replaced.
+  // The options file is written before the systemd unit. A unit that contains its own options stays valid
+  // until it is replaced.
   if (binary !== DEBIAN_BINARY_PATH) writeFileIfChanged(this, UNIT_PATH, renderUnit(binary));
   else if (previousUnit !== "") rmSync(UNIT_PATH);
   const socket = `${dataDir}/davit.sock`;

@@ -24,7 +24,6 @@ export type FunctionSource = {
   readonly flags: FunctionFlags;
   /** The absolute paths of the files from which earlier deployments took variables. */
   readonly secretFiles?: readonly string[];
-  readonly omissionMark?: Readonly<Record<string, string>> | undefined;
 };
 
 /**
@@ -33,7 +32,7 @@ export type FunctionSource = {
  */
 export async function loadFunction(
   context: CliContext,
-  { name, path, flags, secretFiles = [], omissionMark }: FunctionSource,
+  { name, path, flags, secretFiles = [] }: FunctionSource,
   bundles = new Map<string, BundleResult>(),
 ): Promise<Pick<ComposeResult, "stack" | "merged" | "folders">> {
   const input = {
@@ -47,13 +46,7 @@ export async function loadFunction(
     hash: hashBytes,
     nextRunTime: await context.loadNextRunTime(),
   };
-  const {
-    stack,
-    merged,
-    folders = [],
-    problems,
-    warnings,
-  } = await loadWithBundles(context, input, bundles, undefined, omissionMark);
+  const { stack, merged, folders = [], problems, warnings } = await loadWithBundles(context, input, bundles);
   for (const { at, where = name, message } of warnings.map(toErrorDetail))
     printInfo(context, `warning: ${at === undefined ? where : locationKey(at)}: ${message}`);
   const [bundle] = bundles.values();

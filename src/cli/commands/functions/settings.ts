@@ -39,7 +39,7 @@ type Notes = z.infer<typeof notesSchema>;
 
 export const RUNTIME_PREFIX = "DAVIT_FUNCTION_";
 
-/** Returns undefined for a function of davit 0.3.0 or earlier. */
+/** Returns undefined for a function that was deployed without notes. */
 export function readNotes({ labels }: ServiceSpec): Notes | undefined {
   try {
     return notesSchema.parse(JSON.parse(labels[NOTES_LABEL] ?? ""));

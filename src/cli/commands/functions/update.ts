@@ -19,7 +19,6 @@ import { folderContains, isPrivateName } from "#function-build/files-rules.ts";
 import { isFolder, readProject } from "#function-build/project.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { sanitize } from "../../base/sanitize.ts";
-import { omissionMarkOf } from "../../operations/load/function-forms.ts";
 import { findRecordedProject } from "../../operations/project/other-project.ts";
 import { completeCommand } from "./complete-command.ts";
 import { loadForDeployment } from "./files-deploy.ts";
@@ -54,8 +53,7 @@ export async function loadUpdate(context: CliContext, source: UpdateSource): Pro
     }));
   const flags = { ...(await withKeptVariables(context, source.flags, deployed)), ...(kept && flagsOf(kept, root)) };
   const secretFiles = deployed === undefined ? [] : findEnvFiles(deployed.service, source);
-  const omissionMark = omissionMarkOf(deployed?.service.template.container);
-  const loaded = await loadForDeployment(context, { name, path, flags, secretFiles, omissionMark });
+  const loaded = await loadForDeployment(context, { name, path, flags, secretFiles });
   if (kept !== undefined) checkKeepsFiles(name, kept.service, loaded.stack);
   const wranglerVariables = readProject(path, context.cwd).wrangler?.defaults.variables;
   const dropped = deployed && droppedLabels(deployed, loaded.stack);
@@ -114,13 +112,11 @@ function findObstacle(
   recorded: StackProject | undefined,
   { name, flags, root, project }: UpdateSource,
 ): string | undefined {
-  const { service, backup } = deployed;
+  const { service } = deployed;
   if (flags.name === undefined && (recorded === undefined || relationOf(recorded, project) !== "same"))
     return `it may belong to another project. If it is this one, add --name ${name} once`;
   if (readNotes(service) === undefined && RUNTIME_VARIABLES.worker in service.template.container.env)
     return "an earlier davit did not record which of them are from the Wrangler file";
-  if (backup?.nextAt !== undefined && backup.cron === undefined)
-    return "the coordinator is too old to tell the schedule of its backups";
   // Whoever may edit the service must not choose which of this machine's folders is published.
   const { assets = root } = flagsOf(deployed, root);
   const isInProject = folderContains(root, assets) && !assets.slice(root.length).includes("/.");

@@ -24,7 +24,6 @@ import { findRemoteSocket } from "../../connection/remote-socket.ts";
 import { DATA_DIR, OPTIONS_FILE, parseServiceOptions } from "../../operations/install/unit.ts";
 import { askToTrustHostKeys } from "../../operations/nodes/host-keys.ts";
 import type { JoinPrompts } from "../../operations/nodes/join-prompts.ts";
-import { readStandby } from "../../operations/standby/settle.ts";
 import type { FoundCluster, Host, KeyToSave } from "./plan.ts";
 
 /** How long a coordinator may take to answer. It may be starting, or taking over. */
@@ -147,7 +146,7 @@ async function readCluster(
     return {
       ...(await client("GET /v1/version")),
       nodes,
-      roles: (await readStandby({ ...context, client: () => Promise.resolve(client) })) ?? {},
+      roles: await client("GET /v1/standby"),
       isEmpty: nodes.length === 0 && (await client("GET /v1/services")).length === 0,
       rebuild: await client("GET /v1/rebuild").catch(ignoreNotFound),
     };

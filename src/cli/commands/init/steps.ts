@@ -2,9 +2,8 @@
 // The coordinator may still be working for an interrupted run, so the steps wait for that.
 
 import type { PeerCheckView } from "#contract/nodes/nodes.ts";
-import { DavitError, kindOf, reasonOf } from "#core/base/errors.ts";
+import { DavitError, kindOf } from "#core/base/errors.ts";
 import { invariant } from "#core/base/invariant.ts";
-import { legacyErrorKind } from "#core/facts/services/legacy-texts.ts";
 import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { createStepRunner } from "#ssh/base/steps.ts";
 import { ensureBinary } from "#ssh/install/agent.ts";
@@ -200,7 +199,7 @@ export async function protect(context: CliContext, { newStandby, cluster }: Plan
   };
   const error = await poll(context, {
     read: () => attempt().catch((thrown: unknown) => thrown),
-    isDone: (thrown) => (kindOf(thrown) ?? legacyErrorKind(reasonOf(thrown))) !== "standby_busy",
+    isDone: (thrown) => kindOf(thrown) !== "standby_busy",
     timeoutMs: INSTALL_TIMEOUT_MS,
   });
   if (error === undefined) return;

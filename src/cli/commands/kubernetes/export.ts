@@ -4,7 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import { type ComposeNode, get, type MapNode } from "#compose/tree/node.ts";
 import { parsePortRange } from "#compose/values/values.ts";
-import { DavitError, withLegacyHint } from "#core/base/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import type {
@@ -101,7 +101,7 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
 
 async function outputManifests(context: CliContext, flags: Flags, { manifests, notes }: ExportResult): Promise<void> {
   const { formatManifests, formatNote } = await import("#kubernetes/print.ts");
-  if (flags.json) return printJson(context, { manifests, notes: notes.map(withLegacyHint) });
+  if (flags.json) return printJson(context, { manifests, notes });
   for (const conversionNote of notes) printInfo(context, `not converted: ${formatNote(conversionNote)}`);
   if (flags.output === undefined) context.process.stdout.write(formatManifests(manifests, notes));
   else {

@@ -2,7 +2,6 @@
 // shows the state of the coordinator's controllers (its background loops).
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "#core/base/errors.ts";
 import { RUNTIME_DIR } from "#ssh/base/paths.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
@@ -40,11 +39,7 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
     const view = await client("GET /v1/status").catch(async (cause: unknown) => {
       const node = nodeWithoutCoordinator(this, cause);
       if (node !== undefined) await showWaitingVolumes(this, node);
-      if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
-      throw new DavitError("not_supported", "cannot show the status: the coordinator is too old to report it", {
-        hint: "run davit upgrade",
-        cause,
-      });
+      throw cause;
     });
     if (json) return printJson(this, view);
     const paint = createColorizer(this.hasColor.stdout);

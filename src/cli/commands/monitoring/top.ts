@@ -4,7 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import type { DavitClient } from "#client/types.ts";
 import type { UsageView } from "#contract/monitoring/usage.ts";
-import { DavitError, rethrowAsTooOld } from "#core/base/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, delay, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
 import { completeServiceNames } from "../../base/refs.ts";
@@ -63,9 +63,7 @@ REQ/S    requests through ingress routes; 5XX/S: failed requests
 
 /** Fetches the usage. With `onlyServiceId`, other services and their tasks are left out. */
 async function fetchUsage(client: DavitClient, onlyServiceId: string | undefined): Promise<UsageView> {
-  const usage = await client("GET /v1/usage").catch(
-    rethrowAsTooOld("cannot show the usage: the coordinator is too old to measure it", "run davit upgrade"),
-  );
+  const usage = await client("GET /v1/usage");
   if (onlyServiceId === undefined) return usage;
   const services = usage.services.filter(({ id }) => id === onlyServiceId);
   return { ...usage, services, tasks: usage.tasks.filter(({ serviceId }) => serviceId === onlyServiceId) };

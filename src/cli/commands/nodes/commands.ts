@@ -1,7 +1,6 @@
 // Defines the short `davit node` commands. `add`, `check`, `drain`, `rm` and `update` have their own files.
 
 import { buildCommand } from "@stricli/core";
-import { listIfSupported } from "#client/client.ts";
 import { formatAge, formatDuration } from "#client/units.ts";
 import type { VersionView } from "#contract/cluster/system.ts";
 import type { JoiningHostView, NodeView, OpenInvitationView, RemovedNodeView } from "#contract/nodes/nodes.ts";
@@ -37,7 +36,7 @@ const nodeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     const client = await this.client();
     const nodes = await client("GET /v1/nodes");
     if (json) return printJson(this, nodes);
-    const joins = await listIfSupported(client("GET /v1/joins"));
+    const joins = await client("GET /v1/joins");
     // A host gets its node record shortly before its join ends, so avoid listing it twice.
     const joiningHosts = joins.filter(({ address }) => !nodes.some((node) => node.address === address));
     if (nodes.length + joiningHosts.length === 0)
@@ -55,11 +54,11 @@ const nodeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
         ),
       );
     }
-    for (const removedNode of await listIfSupported(client("GET /v1/removed-nodes"))) {
+    for (const removedNode of await client("GET /v1/removed-nodes")) {
       const line = renderRemovedNode(removedNode);
       if (line !== "") printInfo(this, line);
     }
-    for (const invitation of await listIfSupported(client("GET /v1/node-invitations")))
+    for (const invitation of await client("GET /v1/node-invitations"))
       printInfo(this, renderInvitation(invitation, this.nowMs()));
   },
 });
@@ -97,7 +96,7 @@ export function renderNodes(
   );
 }
 
-/** Returns a node's table row.  */
+/** Returns a node's table row. */
 function nodeRow(
   node: NodeView,
   coordinator: Pick<VersionView, "version" | "protocol">,

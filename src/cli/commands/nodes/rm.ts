@@ -2,7 +2,6 @@
 // installed. Volumes are deleted only with `--volumes`.
 
 import { buildCommand } from "@stricli/core";
-import { listIfSupported } from "#client/client.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { CopyRiskView } from "#contract/volumes/volumes.ts";
 import { type Danger, DavitError } from "#core/base/errors.ts";
@@ -44,7 +43,7 @@ export const nodeRm = buildCommand<Flags, [string], CliContext>({
 
 async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: string): Promise<void> {
   const client = await this.client();
-  const removedNode = (await listIfSupported(client("GET /v1/removed-nodes"))).find((node) => node.name === ref);
+  const removedNode = (await client("GET /v1/removed-nodes")).find((node) => node.name === ref);
   if (removedNode !== undefined && !(await client("GET /v1/nodes")).some((node) => node.name === ref)) {
     if (options.volumes)
       throw new DavitError("conflict", `cannot delete the volumes of ${ref}: it was already removed`, {
@@ -80,7 +79,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
     await consent.send((consentOption) =>
       client.removeNode(
         id,
-        { ...options, ...report?.accepting(accepted), ...consentOption },
+        { ...options, ...(report && { accept: accepted }), ...consentOption },
         (progress) => printInfo(this, `${name}: ${progress.message}${progress.state === "started" ? " …" : ""}`),
         abort.signal,
       ),

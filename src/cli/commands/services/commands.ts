@@ -111,8 +111,7 @@ function updateCell({ updateStatus }: ServiceView): Cell {
 }
 
 /**
- * Formats the service's ports. For a port range, it shows the port that was chosen. Older coordinators report only the
- * range.
+ * Formats the service's ports. For a port range, it shows the port that was chosen.
  */
 function formatPorts({ ports, publishedPorts }: ServiceView): string {
   if (publishedPorts === undefined) return ports.map(formatPort).join(" ");

@@ -8,7 +8,7 @@ import { normalizeImageName, shortReference } from "#core/model/services/image.t
 import type { Consent, YesFlag } from "../../base/consent.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { withOnlyServices } from "../../operations/deploy/deploy-arguments.ts";
-import { withoutAutomatic } from "../../operations/deploy/older-coordinator.ts";
+import { withoutDefaultRestart } from "../../operations/deploy/older-coordinator.ts";
 import { readSecrets } from "../../operations/deploy/secrets.ts";
 import { uploadFolders } from "../../operations/deploy/upload-folders.ts";
 import { buildImages } from "../../operations/images/build.ts";
@@ -80,8 +80,8 @@ async function uploadComposeService(
   });
   if (flags.build) warnOfCopiedEnvFiles(context, selected);
   await uploadFolders(context, stack, selected.folders, false);
-  // A one-off container is never updated, and an older coordinator would refuse the field.
-  const body = { ...withoutAutomatic(stack), secrets: await readSecrets(context, selected.secrets) };
+  // A one-off container is never restarted, and a coordinator of the previous release would refuse the field.
+  const body = { ...withoutDefaultRestart(stack), secrets: await readSecrets(context, selected.secrets) };
   const client = await context.client();
   const sendTemplate = (): Promise<string> =>
     client("POST /v1/stacks/{name}/run-templates", { name: stack.name, body }).then(

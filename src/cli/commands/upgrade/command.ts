@@ -6,6 +6,7 @@ import { statSync } from "node:fs";
 import { buildCommand } from "@stricli/core";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { isOutdated } from "#core/model/features.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { type Architecture, architectureOf } from "#ssh/preflight/architecture.ts";
 import packageJson from "../../../../package.json" with { type: "json" };
@@ -19,25 +20,26 @@ import {
 } from "../../base/context.ts";
 import { booleanFlag, repeatableFlag, stringFlag } from "../../base/flags.ts";
 import { isDetached, poll } from "../../base/poll.ts";
+import { throwIfOutdated } from "../../connection/outdated-coordinator.ts";
 import { findBinary, type TargetBinary } from "../../operations/install/binaries.ts";
 import {
   type CoordinatorInstallation,
   readSupportedFormats,
   readVersion,
   inspectCoordinator,
-  removeStartLimit,
   restartCoordinator,
   startCoordinator,
   downgradeCoordinator,
 } from "../../operations/install/coordinator-host.ts";
 import { uploadOtherArchitectures } from "../../operations/install/other-architectures.ts";
 import { tableWidth } from "../../render/table.ts";
-import { checkNoEdgeNodes, checkServicesSupported, checkVolumesStaySafe, throwIfStandbyExists } from "./back-checks.ts";
+import { throwIfStandbyExists, throwIfTargetIsOutdated } from "./back-checks.ts";
 import { type LoginFlags, NodeUpgrader } from "./nodes.ts";
 import { PairUpgrade, requireUpgradedStandby } from "./pair.ts";
 import {
   type CoordinatorStep,
   findNodeProblems,
+  findOutdatedNodes,
   type NodeStep,
   planCoordinator,
   planNodes,
@@ -68,7 +70,7 @@ export const upgrade = buildCommand<Flags, [], CliContext>({
   docs: {
     brief: "upgrade the coordinator, then the nodes one by one, to this version of davit",
     fullDescription:
-      "Upgrades the coordinator, then the nodes one by one. Run it with the new davit, on the coordinator's machine (as root) or with DAVIT_HOST=ssh://user@host. With a standby, either machine will do, and both are upgraded. It checks everything first, shows its plan and asks. No container restarts, except those of functions with a new runtime. Connections stay open, except those to published ports over IPv6. It stops at the first problem; run it again to continue. SSH is needed only for nodes that still run version 0.1.0: --user, --identity and --ssh-config apply to those. --back returns to the version before the last upgrade and keeps the current data.",
+      "Upgrades the coordinator, then the nodes one by one. Run it with the new davit, on the coordinator's machine (as root) or with DAVIT_HOST=ssh://user@host. With a standby, either machine will do, and both are upgraded. It checks everything first, shows its plan and asks. No container restarts, except those of functions with a new runtime. Connections stay open, except those to published ports over IPv6. It stops at the first problem; run it again to continue. A cluster that is older than the previous release upgrades to that release first. SSH is needed only for nodes that still run version 0.1.0: --user, --identity and --ssh-config apply to those. --back returns to the version before the last upgrade and keeps the current data.",
   },
   parameters: {
     flags: {
@@ -122,6 +124,7 @@ async function upgradeCluster(
   upgrader: NodeUpgrader,
 ): Promise<void> {
   const nodes = await listNodesIfReachable(context, installation);
+  throwIfOutdated(await (await context.client())("GET /v1/version").catch(() => undefined));
   const steps = planNodes(nodes);
   const coordinatorArch = architectureOf(installation.machineArch);
   const targets = await findTargetBinaries(context, flags.binary, [
@@ -139,7 +142,11 @@ async function upgradeCluster(
       },
     );
   const stepOrProblem = planCoordinator(installation, target, await readSupportedFormats(target.path));
-  const problems = [...findNodeProblems(steps, targets), ...(await upgrader.findLoginProblems(steps))];
+  const problems = [
+    ...(stepOrProblem === "replace" ? findOutdatedNodes(steps) : []),
+    ...findNodeProblems(steps, targets),
+    ...(await upgrader.findLoginProblems(steps)),
+  ];
   if (typeof stepOrProblem === "object") return throwIfProblems([stepOrProblem, ...problems]);
   throwIfProblems(problems);
   const pair = new PairUpgrade(context, installation, targets, (await readVersion(target.path)) ?? packageJson.version);
@@ -156,7 +163,7 @@ async function upgradeCluster(
     return await waitForSettledNodes(context);
   }, upgrader);
   if (isDetached(context)) return;
-  // Plan again, because the previous coordinator may have had no information about some agents.
+  // Plan again, because nodes may have come or gone meanwhile.
   await upgradeNodes(context, upgrader, planNodes(await waitForSettledNodes(context)), false);
 }
 
@@ -172,7 +179,6 @@ async function upgradeCoordinator(
     const { compressBinary, uploadBinary } = await import("#ssh/install/binary.ts");
     await uploadBinary(shell, installation.binaryPath, await compressBinary(path));
   }
-  await removeStartLimit(shell, installation);
   if (step === "none") return printInfo(context, "coordinator  nothing to do: it has this version");
   printInfo(context, "coordinator  restart: containers and nodes keep running …");
   await restartCoordinator(shell, installation);
@@ -203,16 +209,12 @@ async function downgradeCluster(
         hint: "nothing was changed. Put the binary of the previous release at that path, then run the same command again",
       },
     );
-  await throwIfStandbyExists(context);
   const formats = installation.previousFormats;
+  throwIfTargetIsOutdated(`${installation.binaryPath}.previous`, formats);
+  await throwIfStandbyExists(context);
   const nodes = await listNodesIfReachable(context, installation);
-  checkNoEdgeNodes(nodes, formats);
-  await checkServicesSupported(context, nodes, formats);
-  await checkVolumesStaySafe(context, formats);
-  // Skip disconnected agents that report no protocol: they already have the previous version.
-  const steps = planNodes(nodes).filter(
-    ({ method, node }) => method === "agent" || (method === "skip" && node.protocol !== undefined),
-  );
+  // Outdated agents never got this version.
+  const steps = planNodes(nodes).filter(({ method, node }) => method !== "background" && !isOutdated(node));
   const isPackaged = installation.debianPackage !== "";
   if (
     !(await presentPlan(
@@ -293,6 +295,7 @@ async function requireSameVersion(context: CliContext): Promise<void> {
   const client = await context.client();
   const { version, protocol } = await client("GET /v1/version");
   if (version === packageJson.version && protocol === PROTOCOL_VERSION) return;
+  throwIfOutdated({ version, protocol });
   throw new DavitError(
     "not_supported",
     `cannot upgrade: the coordinator runs davit ${version}, and cannot be replaced over HTTP`,

@@ -5,7 +5,6 @@
 // standby, and the command needs no login on the other machine. Each step is derived from the versions that run now, so
 // no progress is stored.
 
-import { listIfSupported } from "#client/client.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import { DavitError } from "#core/base/errors.ts";
@@ -92,7 +91,7 @@ export class PairUpgrade {
     if ((await client("GET /v1/standby")).state === "none") return undefined;
     const hashFor = (nodeId: string): string | undefined =>
       this.#targets.get(architectureOf(nodes.find(({ id }) => id === nodeId)?.platform.arch ?? ""))?.sha256;
-    const pair = planPair(await listIfSupported(client("GET /v1/standby/members")), this.#ownNodeId, hashFor);
+    const pair = planPair(await client("GET /v1/standby/members"), this.#ownNodeId, hashFor);
     if (pair !== undefined) return pair;
     throw new DavitError("not_supported", "cannot upgrade: the primary does not say what its standby runs", {
       hint: "run davit standby rm NODE, then this command on the primary's machine, then davit standby add NODE",
@@ -145,7 +144,7 @@ function ignoreNotYet(error: unknown): void {
 
 /** Throws if the standby runs another version than the primary. Over HTTP, the command upgrades only the nodes. */
 export async function requireUpgradedStandby(context: CliContext): Promise<void> {
-  const members = await listIfSupported((await context.client())("GET /v1/standby/members"));
+  const members = await (await context.client())("GET /v1/standby/members");
   const [primary, standby] = members.map(({ installation }) => installation?.version ?? "");
   if (!primary || !standby || primary === standby) return;
   throw new DavitError(

@@ -2,8 +2,9 @@
 
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import { DavitError, type ErrorDetail } from "#core/base/errors.ts";
-import { supports } from "#core/model/features.ts";
+import { canReplaceItself, isOutdated, PREVIOUS_RELEASE, supports } from "#core/model/features.ts";
 import { type Architecture, architectureOf } from "#ssh/preflight/architecture.ts";
+import { UPGRADE_IN_STEPS_HINT } from "../../connection/outdated-coordinator.ts";
 import type { TargetBinary } from "../../operations/install/binaries.ts";
 import type { CoordinatorInstallation, FormatVersions } from "../../operations/install/coordinator-host.ts";
 
@@ -64,13 +65,27 @@ export function planNodes(nodes: readonly NodeView[]): readonly NodeStep[] {
     if (node.edge !== undefined) return { node, method: "background" };
     // An agent that is incompatible with the coordinator can still be replaced over SSH.
     if (node.presence !== "ready") return { node, method: node.needsUpgrade === true ? "ssh" : "skip" };
-    return { node, method: supports(node, "hostCommands") ? "agent" : "ssh" };
+    return { node, method: canReplaceItself(node) ? "agent" : "ssh" };
   });
   return steps.toSorted((a, b) => rank(a) - rank(b) || (a.node.name < b.node.name ? -1 : 1));
 }
 
 function rank({ method }: NodeStep): number {
   return { agent: 0, ssh: 0, skip: 1, background: 2 }[method];
+}
+
+/**
+ * Returns the connected nodes that the present coordinator must upgrade first, because the new one would give them no
+ * work. Edge nodes and disconnected nodes do not hold up the cluster, and get their upgrade from the new coordinator.
+ */
+export function findOutdatedNodes(steps: readonly NodeStep[]): readonly ErrorDetail[] {
+  return steps
+    .filter(({ node }) => node.edge === undefined && node.presence === "ready" && isOutdated(node))
+    .map(({ node }) => ({
+      where: node.name,
+      message: `its agent ${node.agentVersion} is older than ${PREVIOUS_RELEASE.version}`,
+      hint: UPGRADE_IN_STEPS_HINT,
+    }));
 }
 
 /** Returns the problems on nodes: no binary for the architecture, or too little disk space. */

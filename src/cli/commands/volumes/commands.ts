@@ -2,7 +2,6 @@
 // the group.
 
 import { buildCommand } from "@stricli/core";
-import { listIfSupported } from "#client/client.ts";
 import { formatAge } from "#client/units.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "#contract/volumes/volumes.ts";
 import { promotionWarnings, volumesCopiedWith } from "#core/facts/volumes/promotion-warnings.ts";
@@ -40,7 +39,7 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   async func({ json }) {
     const client = await this.client();
     const volumes = await client("GET /v1/volumes");
-    const sizes = volumes.length === 0 ? [] : await listIfSupported(client("GET /v1/volume-sizes"));
+    const sizes = volumes.length === 0 ? [] : await client("GET /v1/volume-sizes");
     if (json)
       return printJson(
         this,
@@ -62,8 +61,7 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
         const action = transfer.from === undefined ? `import ${name} on` : `move ${name} to`;
         printInfo(this, `the last try to ${action} ${transfer.to} failed: ${transfer.message}`);
       }
-    for (const line of renderDeletions(await listIfSupported(client("GET /v1/volume-deletions"))))
-      printInfo(this, line);
+    for (const line of renderDeletions(await client("GET /v1/volume-deletions"))) printInfo(this, line);
   },
 });
 
@@ -187,7 +185,7 @@ const volumeInspect = buildCommand<{ readonly json: boolean }, [string], CliCont
   async func(_flags, ref) {
     const client = await this.client();
     const volume = await client("GET /v1/volumes/{ref}", { ref });
-    printJson(this, withSizes(volume, await listIfSupported(client("GET /v1/volume-sizes", { volume: volume.id }))));
+    printJson(this, withSizes(volume, await client("GET /v1/volume-sizes", { volume: volume.id })));
   },
 });
 
@@ -258,7 +256,7 @@ const volumeForget = buildCommand<YesFlag & { readonly node?: string }, string[]
   },
 });
 
-/** davit volume adopt VOLUME --node NODE. Releases up to 0.2.0 offer this command only as `volume forget --node`. */
+/** davit volume adopt VOLUME --node NODE. */
 const volumeAdopt = buildCommand<YesFlag & { readonly node: string }, [string], CliContext>({
   docs: {
     brief: "start the services of a volume with data that you have put on a node",
@@ -289,7 +287,7 @@ async function abandonData(
 ): Promise<void> {
   const client = await this.client();
   const before = await client("GET /v1/volumes/{ref}", { ref });
-  const deletions = await listIfSupported(client("GET /v1/volume-deletions"));
+  const deletions = await client("GET /v1/volume-deletions");
   const volume = await new Consent(this, { yes }).send((options) =>
     client("POST /v1/volumes/{ref}/forget", { ref, body: node === undefined ? {} : { node } }, options),
   );

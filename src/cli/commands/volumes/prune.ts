@@ -84,13 +84,13 @@ export const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
         await client("DELETE /v1/volumes/{ref}/old-copies", {
           ref: id,
           ...query,
-          ...report.accepting(riskAcceptedByPrune(options)),
+          accept: riskAcceptedByPrune(options),
         });
     for (const { id } of unused)
       await client("DELETE /v1/volumes/{ref}", {
         ref: id,
         data: true,
-        ...report.accepting(force ? "maybe_last" : "own_writes"),
+        accept: force ? "maybe_last" : "own_writes",
       });
     const names = new Set([...withStaleData, ...unused].map(({ name }) => name));
     if (detach) return;

@@ -10,7 +10,6 @@ import type { YesFlag } from "../../base/consent.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { isDetached } from "../../base/poll.ts";
 import type { ComposeFlags } from "../load/compose-files.ts";
-import { requireFunctionSupport } from "../project/find-functions.ts";
 import { servicesAfterChange } from "../wait/changed-services.ts";
 import {
   withAcceptedVersion,
@@ -47,7 +46,6 @@ export async function deployStack(
 ): Promise<readonly ServiceView[]> {
   const client = await context.client();
   const { stack, merged, isPartial = false, startedAtMs = context.nowMs() } = loaded;
-  await requireFunctionSupport(client, stack);
   if (stack.services.length === 0)
     throw new DavitError(
       "invalid_input",

@@ -8,7 +8,7 @@ import { type CliContext, printInfo } from "../../base/context.ts";
 
 /** The look usually takes about a second. */
 const NOTE_AFTER_MS = 2_000;
-/** An older coordinator cannot look. The deployment reports the other errors itself, and with their place in the file. */
+/** The deployment reports these errors itself, and with their place in the file. */
 const UNREPORTED_ERRORS: ReadonlySet<ErrorCode> = new Set(["not_found", "forbidden", "invalid_input"]);
 
 /** Backups of a volume that its owner has deleted are only mentioned. */

@@ -1,9 +1,7 @@
 // Defines the deploy flag `--expires`. The flag creates a preview: a stack that davit removes after the given time.
 
-import type { DavitClient } from "#client/types.ts";
 import { parseDurationMs } from "#core/base/duration.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { supports } from "#core/model/features.ts";
 import { parsedFlag } from "../../base/flags.ts";
 
 const MAX_LIFETIME_MS = 365 * 86_400_000;
@@ -21,18 +19,6 @@ function parseLifetime(text: string): string {
   if (ms === undefined || ms < 1_000 || ms > MAX_LIFETIME_MS)
     throw new DavitError("invalid_input", `'${text}' is not a time between 1s and 365d: write 12h, 3d or 'never'`);
   return String(Math.floor(ms / 1_000));
-}
-
-/** Returns the query parameter for the flag's value. Throws `not_supported` if the coordinator is too old. */
-export async function lifetimeQuery(
-  client: DavitClient,
-  expiresIn: string | undefined,
-): Promise<{ readonly expiresIn?: string }> {
-  if (expiresIn === undefined) return {};
-  if (supports(await client("GET /v1/version"), "previews")) return { expiresIn };
-  throw new DavitError("not_supported", "cannot use --expires: the coordinator is too old for previews", {
-    hint: "run davit upgrade",
-  });
 }
 
 export function describeExpiry(stack: string, expiresAt: string): string {

@@ -2,7 +2,7 @@
 
 import type { DataRollbackPlanView, DataRollbackView } from "#contract/services/data-rollbacks.ts";
 import type { ServiceView } from "#contract/services/services.ts";
-import { DavitError, rethrowAsTooOld } from "#core/base/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { formatUtcMinute } from "#core/base/format-time.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { quoteWord } from "#core/base/shell-word.ts";
@@ -31,9 +31,7 @@ export async function rollBackWithData(context: CliContext, name: string, flags:
   printTargetCluster(context);
   const body = { include: flags.include ?? [], ...optionalField("snapshot", flags.snapshot) };
   await client("GET /v1/stacks/{name}", { name });
-  const plan = await client("POST /v1/stacks/{name}/data-rollback", { name, body, dryRun: true }).catch(
-    rethrowAsTooOld("the coordinator is too old to roll back data", "run davit upgrade"),
-  );
+  const plan = await client("POST /v1/stacks/{name}/data-rollback", { name, body, dryRun: true });
   if (plan.isRepeated)
     printResult(
       context,

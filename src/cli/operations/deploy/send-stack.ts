@@ -14,7 +14,6 @@ import type { ComposeResult } from "../load/compose-files.ts";
 import { readGitSource } from "../load/git-source.ts";
 import { findOlderCommitDangers } from "./older-commit.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";
-import { lifetimeQuery } from "./preview.ts";
 import { renderPlan } from "./render-plan.ts";
 import { findImageVolumeDangers } from "./unmounted-volumes.ts";
 import { backupOption } from "./update-backup.ts";
@@ -136,7 +135,7 @@ async function queryOf(
   { pull = false, expires }: SendFlags,
 ): Promise<Query> {
   const client = await context.client();
-  const query = { name: stack.name, partial: isPartial, pull, ...(await lifetimeQuery(client, expires)) };
+  const query = { name: stack.name, partial: isPartial, pull, ...(expires !== undefined && { expiresIn: expires }) };
   const inactive = isPartial ? [] : inactiveServiceNames(merged, stack);
   const kept = inactive.filter((name) => deployed.some((service) => service.name === name));
   if (kept.length === 0) return query;

@@ -1,7 +1,6 @@
 // Tells what becomes of the data in the paths that an image declares with `VOLUME`, if the service mounts nothing there.
 // Only nodes know an image's paths, so those of a new image are known when its first task runs.
 
-import { listIfSupported } from "#client/client.ts";
 import type { UnmountedVolumeView } from "#contract/services/images.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
@@ -57,7 +56,7 @@ export async function createVolumeWarner(
 
 async function listVolumes(context: CliContext, name: string): Promise<readonly UnmountedVolumeView[]> {
   const client = await context.client();
-  return await listIfSupported(client("GET /v1/stacks/{name}/unmounted-volumes", { name }));
+  return await client("GET /v1/stacks/{name}/unmounted-volumes", { name });
 }
 
 function describeVolume(spec: ServiceSpec, { path, tiesService }: UnmountedVolumeView): string | undefined {

@@ -1,10 +1,7 @@
 // Uploads the large local folders that a stack's services mount, before the stack is deployed. The cluster stores each
 // such folder in the same way as a pushed image.
 
-import { DavitError } from "#core/base/errors.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
-import { supports } from "#core/model/features.ts";
-import { functionHas } from "#core/model/functions/function-files.ts";
 import { blobsOf, type ImageBlob, totalBytes } from "#core/model/services/image.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { type PackedFolder, storedFoldersOf } from "#core/model/volumes/stored-folder.ts";
@@ -12,7 +9,7 @@ import { type CliContext, printInfo } from "../../base/context.ts";
 
 const CHUNK_BYTES = 256 * 1024;
 
-/** Sends only what the coordinator lacks, and nothing in a dry run. Throws `not_supported` for an old coordinator. */
+/** Sends only what the coordinator lacks, and nothing in a dry run. */
 export async function uploadFolders(
   context: CliContext,
   stack: StackSpec,
@@ -22,16 +19,8 @@ export async function uploadFolders(
 ): Promise<void> {
   const containers = stack.services.map(({ template }) => template.container);
   const references = new Set([...containers.flatMap(storedFoldersOf), ...(await foldersForVolumes(context, stack))]);
-  if (references.size === 0 && !containers.some((each) => functionHas(each, "files") || functionHas(each, "data")))
-    return;
-  const client = await context.client();
-  if (!supports(await client("GET /v1/version"), "blobs"))
-    throw new DavitError(
-      "not_supported",
-      `cannot deploy ${stack.name}: the coordinator is too old for large folders, and for the files and data of functions`,
-      { hint: "run davit upgrade. To deploy a function without its files, add --files none" },
-    );
   if (isDryRun || references.size === 0) return;
+  const client = await context.client();
   const { tagImages, uploadImage } = await import("../images/upload.ts");
   const inUse = (await client("GET /v1/images")).filter(
     ({ isComplete, services }) => isComplete && services.length > 0,

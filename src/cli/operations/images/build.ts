@@ -2,15 +2,12 @@
 // or pushes them to their registry. If an image cannot be built or sent, nothing is deployed.
 
 import { existsSync } from "node:fs";
-import { listIfSupported } from "#client/client.ts";
 import type { BuildSpec } from "#compose/spec/build.ts";
 import type { VersionView } from "#contract/cluster/system.ts";
-import type { ImageView } from "#contract/services/images.ts";
 import type { ImageBuild } from "#contract/services/service-spec.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { parseImageName } from "#core/commands/images/images.ts";
-import { supports } from "#core/model/features.ts";
 import {
   isClusterImage,
   referenceHasName,
@@ -75,9 +72,8 @@ export async function buildImages(
 ): Promise<StackSpec> {
   if (builds.length === 0) return stack;
   const client = await context.client();
-  const coordinator = await client("GET /v1/version");
-  checkMayDeploy(coordinator, stack.name);
-  const storedImages = (await listIfSupported(client("GET /v1/images"))).filter(
+  checkMayDeploy(await client("GET /v1/version"), stack.name);
+  const storedImages = (await client("GET /v1/images")).filter(
     (image) => image.isCurrent && (image.stack ?? stack.name) === stack.name,
   );
   const isStored = (image: string): boolean => storedImages.some(({ name }) => name === normalizeImageName(image));
@@ -86,14 +82,6 @@ export async function buildImages(
   for (const spec of builds) {
     const currentDigest = deployedDigest(deployedServices, `${stack.name}_${spec.service}`, spec.image);
     if (flags.build) checkBuild(spec, isStored(spec.image));
-    else if (
-      !supports(coordinator, "stackInputs") &&
-      wouldUndoRollback(deployedServices, storedImages, `${stack.name}_${spec.service}`, spec)
-    )
-      printInfo(
-        context,
-        `warning: ${spec.service} was rolled back, but this uses the image that was last uploaded to the cluster; use --build to build it again`,
-      );
     else if (!isStored(spec.image) && !runsStoredImage(deployedServices, spec))
       reportUnstoredImage(context, spec, currentDigest);
     else unbuilt.push(spec);
@@ -197,25 +185,6 @@ function runsStoredImage(services: readonly { readonly image: string }[], { imag
   return services.some((service) => referenceHasName(service.image, normalizeImageName(image)));
 }
 
-/**
- * Whether deploying without --build would undo a rollback of the service, which an older coordinator does not prevent.
- * The name may still refer to the image that the service was rolled back from.
- */
-function wouldUndoRollback(
-  services: readonly ServiceView[],
-  storedImages: readonly ImageView[],
-  serviceName: string,
-  { image }: BuildSpec,
-): boolean {
-  const service = services.find(({ name }) => name === serviceName);
-  const stored = storedImages.find(({ name }) => name === normalizeImageName(image));
-  return (
-    service?.updateStatus?.state.startsWith("rollback") === true &&
-    stored !== undefined &&
-    stored.reference !== service.image
-  );
-}
-
 function serviceNamesOf(specs: readonly BuildSpec[]): string {
   return specs.map(({ service }) => service).join(", ");
 }
@@ -294,12 +263,11 @@ async function buildAndSend(
   builds: readonly BuildSpec[],
   flags: BuildFlags,
 ): Promise<BuildResults> {
-  const { nodesByPlatformForPush, nodesByPlatform } = await import("./push.ts");
-  const needsUpload = builds.some(({ image }) => !isRegistryImage(image));
-  const platforms = [...(await (needsUpload ? nodesByPlatformForPush : nodesByPlatform)(context)).keys()];
+  const { nodesByPlatform } = await import("./push.ts");
+  const platforms = [...(await nodesByPlatform(context)).keys()];
   const client = await context.client();
   // Check permissions before building: this empty upload fails if the token may not deploy this stack.
-  await listIfSupported(client("POST /v1/image-uploads", { body: { digests: [], stack } }));
+  await client("POST /v1/image-uploads", { body: { digests: [], stack } });
   const groups = Map.groupBy(builds, (spec) => JSON.stringify({ ...spec, service: "", image: "", tags: [] }));
   const built: BuiltImage[] = [];
   try {
@@ -372,9 +340,8 @@ async function upload(
   const { uploadBuiltImage } = await import("./push.ts");
   const [name, ...otherNames] = new Set(specs.filter(({ image }) => !isRegistryImage(image)).map(localNameOf));
   if (name === undefined) return [];
-  const client = await context.client();
   const images = await uploadBuiltImage(context, privateTag, { name, stack });
-  const record = supports(await client("GET /v1/version"), "stackInputs") ? { build: await build } : {};
+  const record = { build: await build };
   return images
     .map((image) => ({ ...image, ...record }))
     .flatMap((image) => [image, ...otherNames.map((other) => ({ ...image, name: other, sentBytes: 0 }))]);

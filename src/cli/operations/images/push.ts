@@ -5,7 +5,7 @@ import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { NodeView } from "#contract/nodes/nodes.ts";
-import { DavitError, reasonOf, rethrowAsTooOld } from "#core/base/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
 import { parseImageName } from "#core/commands/images/images.ts";
 import { isImageName } from "#core/model/services/image-name.ts";
@@ -115,18 +115,6 @@ export function describePushedImage({ reference, sentBytes, sizeBytes }: PushedI
 }
 
 /**
- * Returns the nodes grouped by platform. Throws `not_supported` if the coordinator cannot store images, so that the
- * command fails before it does any work.
- */
-export async function nodesByPlatformForPush(context: CliContext): Promise<ReadonlyMap<string, readonly NodeView[]>> {
-  const client = await context.client();
-  await client("GET /v1/images").catch(
-    rethrowAsTooOld("the coordinator is too old to store images", "run davit upgrade"),
-  );
-  return await nodesByPlatform(context);
-}
-
-/**
  * Returns the nodes grouped by platform, such as "linux/amd64". Also works with a coordinator that cannot store images.
  */
 export async function nodesByPlatform(context: CliContext): Promise<ReadonlyMap<string, readonly NodeView[]>> {
@@ -151,7 +139,7 @@ async function readAndUpload(
   options: PushOptions,
 ): Promise<readonly UploadedImage[]> {
   const explicitName = options.name === undefined ? undefined : parseImageName(options.name);
-  const platforms = await nodesByPlatformForPush(context);
+  const platforms = await nodesByPlatform(context);
   printInfo(context, `reading ${sourceName}`);
   await using archive = await readImageArchive(context, sourceName, read);
   const uploadedImages: UploadedImage[] = [];

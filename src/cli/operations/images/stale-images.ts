@@ -1,6 +1,5 @@
 // Compares the local sources with the images of a deployment without --build.
 
-import { listIfSupported } from "#client/client.ts";
 import type { BuildSpec } from "#compose/spec/build.ts";
 import type { ImageView } from "#contract/services/images.ts";
 import type { ServiceView } from "#contract/services/services.ts";
@@ -32,7 +31,7 @@ type SourcesComparison = (spec: BuildSpec, services: readonly ServiceView[]) => 
 /** Returns a function that compares the sources of a build with those of the image that its service runs. */
 export async function prepareComparison(context: CliContext, stack: string): Promise<SourcesComparison> {
   const client = await context.client();
-  const images = await listIfSupported(client("GET /v1/images"));
+  const images = await client("GET /v1/images");
   const project = await findRecordedProject(client, stack);
   const hashSources = createSourcesHasher();
   return (spec, services) => {

@@ -5,14 +5,13 @@
 import { DavitError } from "#core/base/errors.ts";
 import type { ExecOptions, HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv, withVariables } from "#ssh/base/script.ts";
-import writeFilesScript from "#ssh/host-files/write-files.sh" with { type: "text" };
 import { shareCoordinatorBinary } from "#ssh/install/share-binary.ts";
 import { LOCAL_SHELL } from "#ssh/shell/local-shell.ts";
 import type { CoordinatorHost } from "../../base/context.ts";
 import type { CoordinatorAddress } from "../../connection/connect.ts";
 import downgradeScript from "./downgrade-coordinator.sh" with { type: "text" };
 import inspectScript from "./inspect-coordinator.sh" with { type: "text" };
-import { DATA_DIR, OPTIONS_FILE, RESTART_DROP_IN, UNIT_NAME } from "./unit.ts";
+import { DATA_DIR, OPTIONS_FILE } from "./unit.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -66,8 +65,6 @@ export type FormatVersions = { readonly schema: number; readonly protocol: numbe
 export type CoordinatorInstallation = {
   /** The coordinator's systemd unit. Empty if it was started in another way, such as in a terminal. */
   readonly systemdUnit: string;
-  /** True if systemd gives up on the unit after several failed starts. */
-  readonly hasStartLimit: boolean;
   /** The coordinator's command line, for messages. */
   readonly command: string;
   readonly dataDir: string;
@@ -113,7 +110,6 @@ export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost)
     throw new DavitError("unavailable", `cannot inspect the coordinator on ${shell.target}: ${result.stderr.trim()}`);
   return {
     systemdUnit: field("unit"),
-    hasStartLimit: !["", "0"].includes(field("startLimitInterval")),
     command: field("command"),
     dataDir: field("dataDir"),
     runningHash: field("running"),
@@ -131,19 +127,6 @@ export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost)
   };
 }
 
-/**
- * Removes the unit's start limit, so that systemd never gives up restarting the coordinator. Does nothing if the unit
- * comes from a Debian package or was written by the user.
- */
-export async function removeStartLimit(shell: HostCommands, installation: CoordinatorInstallation): Promise<void> {
-  if (!installation.hasStartLimit || installation.systemdUnit !== UNIT_NAME || installation.debianPackage !== "")
-    return;
-  const { toScriptInput } = await import("#ssh/install/agent.ts");
-  const stdin = toScriptInput([RESTART_DROP_IN]);
-  await execOrThrow(shell, `write ${RESTART_DROP_IN.path}`, scriptArgv("davit-files", writeFilesScript), { stdin });
-  await execOrThrow(shell, "reload systemd", ["systemctl", "daemon-reload"]);
-}
-
 /** Starts or restarts the unit, so that it runs the new binary. */
 export async function restartCoordinator(
   shell: HostCommands,
@@ -158,7 +141,7 @@ export async function startCoordinator(shell: HostCommands, { systemdUnit }: Coo
   await execOrThrow(shell, `start ${systemdUnit}`, ["systemctl", "start", systemdUnit]);
 }
 
-/** Parses the output of `davit up --print-formats`. Version 0.1.0 does not have that option and prints nothing. */
+/** Parses the output of `davit up --print-formats`. A binary without that option prints nothing. */
 function parseFormats(text: string): FormatVersions {
   const match = /^schema=(\d+) protocol=(\d+)$/.exec(text);
   return match === null ? { schema: 7, protocol: 1 } : { schema: Number(match[1]), protocol: Number(match[2]) };

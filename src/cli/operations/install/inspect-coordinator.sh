@@ -37,7 +37,6 @@ if [ -n "$unit" ]; then
   fi
   echo "unit $unit"
   echo "binary $binary"
-  echo "startLimitInterval $(systemctl show --value -p StartLimitIntervalUSec "$unit")"
   installed=$(hash_of "$binary")
   # shellcheck disable=SC3013 # dash and bash have -ef
   [ "$binary" -ef "$exe" ] && running=$installed

@@ -49,8 +49,8 @@ export function installBinary(context: CliContext): string {
 }
 
 /**
- * Versions before 0.6.0 had the agent's path as their fallback. Their binaries get a place at the new path, so that
- * `davit upgrade --back` finds them.
+ * A unit may still name the agent's path, which was the fallback once. Its binaries get a place at the new path,
+ * so that `davit upgrade --back` finds them.
  */
 function keepEarlierBinaries(path: string): void {
   for (const suffix of [".previous", ""])

@@ -45,16 +45,6 @@ WantedBy=multi-user.target
 `;
 }
 
-/**
- * A systemd drop-in with the settings that are missing from the units of davit 0.2.0 and earlier. An upgrade writes
- * this file instead of replacing the unit, because the unit may contain the user's options.
- */
-export const RESTART_DROP_IN = {
-  path: `/etc/systemd/system/${UNIT_NAME}.d/10-davit-restart.conf`,
-  mode: 0o644,
-  content: "# Written by davit upgrade.\n[Unit]\nStartLimitIntervalSec=0\n[Service]\nOOMScoreAdjust=-800\n",
-} as const;
-
 /** Renders the options file. Throws `invalid_input` for values that systemd would split or change. */
 export function renderOptions(flags: UpFlags): string {
   const args = flagsToArgs(flags);
@@ -69,8 +59,7 @@ ${OPTIONS_VARIABLE}="${args.join(" ")}"
 }
 
 /**
- * Parses the service's current options from the options file. If the unit contains options, as in version 0.1.0, those
- * are used instead.
+ * Parses the service's current options from the options file. If the unit contains options, those are used instead.
  */
 export function parseServiceOptions(unitText: string, optionsFileText: string): UpFlags {
   const inlineOptions = /^ExecStart=\S+ up (--.*)$/m.exec(unitText)?.[1];

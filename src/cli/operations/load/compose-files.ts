@@ -15,7 +15,6 @@ import type { Variables } from "#compose/tree/interpolate.ts";
 import type { MapNode, Problem } from "#compose/tree/node.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { LocalProject } from "#core/facts/stacks/stack-projects.ts";
-import { supports } from "#core/model/features.ts";
 import { START_AUTO } from "#core/model/functions/function-files.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { isStackName, STACK_NAME_RULE } from "#core/model/services/stack-name.ts";
@@ -258,7 +257,6 @@ export function createVolumeFinder(context: CliContext, replacesTasks = false): 
     const volumes = (await client("GET /v1/volumes")).filter(({ stack }) => stack === name);
     const hasVolume: DeployedPaths["hasVolume"] = (folder, declaredName) =>
       volumes.some((volume) => volume.folder === folder || volume.name === declaredName);
-    if (!supports(await client("GET /v1/version"), "localPaths")) return { hasVolume };
     const paths = await client("GET /v1/stacks/{name}/local-paths", { name });
     return { hasVolume, paths: replacesTasks ? { ...paths, copies: [] } : paths };
   };
@@ -316,7 +314,6 @@ export async function loadWithBundles(
   input: LoadInput,
   bundles: Map<string, BundleResult>,
   findForms?: () => Promise<DeployedForms | undefined>,
-  omissionMark?: Readonly<Record<string, string>>,
 ): Promise<LoadResult> {
   const { loadStack } = await import("#compose/load.ts");
   const functions = new Map<string, readonly [path: string, start: string | undefined, hasData: boolean]>();
@@ -326,18 +323,13 @@ export async function loadWithBundles(
   });
   if (functions.size === 0) return loadResult;
   const { prepareFunction } = await import("#function-build/prepare.ts");
-  const load = async (wholeKeys: readonly string[], forms?: DeployedForms): Promise<LoadResult> => {
+  const load = async (wholeKeys: readonly string[]): Promise<LoadResult> => {
     const byService = new Map<string, BundleResult | undefined>();
     for (const [key, [path, ownStart, hasData]] of functions) {
       const start = wholeKeys.includes(key) ? START_AUTO : ownStart;
       const id = JSON.stringify([path, start, hasData]);
       if (!bundles.has(id)) bundles.set(id, await prepareFunction(path, cwd, start, hasData));
-      const bundle = bundles.get(id);
-      const rule = {
-        omissionMark: omissionMark ?? forms?.get(key)?.omissionMark,
-        ...(forms?.get(key)?.keepsMemory === true && { memoryBytes: undefined }),
-      };
-      byService.set(key, bundle?.project ? { ...bundle, project: { ...bundle.project, ...rule } } : bundle);
+      byService.set(key, bundles.get(id));
     }
     return loadStack({ ...input, findBundle: (_path, _start, _hasData, key) => byService.get(key) });
   };
@@ -346,8 +338,7 @@ export async function loadWithBundles(
     .map(([key]) => key);
   if (findForms === undefined) return await load([]);
   const [found] = await Promise.allSettled([findForms()]);
-  if (found.status === "fulfilled")
-    return await loadInDeployedForms(undecidedKeys, found.value, (keys) => load(keys, found.value));
+  if (found.status === "fulfilled") return await loadInDeployedForms(undecidedKeys, found.value, load);
   // Errors in the sources are reported also without a coordinator.
   const result = undecidedKeys.length === 0 ? await load([]) : undefined;
   if (result === undefined || result.problems.length === 0) throw found.reason;

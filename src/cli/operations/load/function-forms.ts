@@ -1,42 +1,19 @@
 // Chooses the form of the functions of a Compose file that have no `start`. As with `davit function deploy`, a project
-// is sent as it is, unless it is deployed as a bundle: an unchanged file must replace no task.
+// is sent as it is, unless it is deployed as a bundle: that has other files and another working directory.
 
 import type { DavitClient } from "#client/types.ts";
 import type { LoadResult } from "#compose/load.ts";
-import { FUNCTION_MEMORY_BYTES } from "#compose/x-davit/function-defaults.ts";
-import { FILE_VARIABLES, functionHas } from "#core/model/functions/function-files.ts";
+import { FILE_VARIABLES } from "#core/model/functions/function-files.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
-import type { ContainerSpec, Labels } from "#core/model/services/service-spec.ts";
 
 /** The forms of a stack's deployed functions, by their keys in the Compose file. */
-export type DeployedForms = ReadonlyMap<
-  string,
-  {
-    readonly isBundle: boolean;
-    readonly omissionMark: Labels | undefined;
-    /** Whether it has the usual default limit. It keeps that, although its framework has a higher default today. */
-    readonly keepsMemory: boolean;
-  }
->;
-
-/** `container` is that of the deployed function, if there is one. */
-export function omissionMarkOf(container: ContainerSpec | undefined): Labels | undefined {
-  if (container === undefined || !functionHas(container, "files")) return undefined;
-  return Object.fromEntries(Object.entries(container.env).filter(([name]) => name === FILE_VARIABLES.omitsIgnored));
-}
+export type DeployedForms = ReadonlyMap<string, "bundle" | "project">;
 
 export async function findDeployedForms(client: DavitClient, stack: string): Promise<DeployedForms> {
   const functions = (await client("GET /v1/services", { stack })).filter(isServerlessFunction);
   const forms = functions.map(async ({ id, name }) => {
-    const { container, resources } = (await client("GET /v1/services/{ref}", { ref: id })).spec.template;
-    return [
-      name.slice(stack.length + 1),
-      {
-        isBundle: !(FILE_VARIABLES.start in container.env),
-        omissionMark: omissionMarkOf(container),
-        keepsMemory: resources.limits.memoryBytes === FUNCTION_MEMORY_BYTES,
-      },
-    ] as const;
+    const { container } = (await client("GET /v1/services/{ref}", { ref: id })).spec.template;
+    return [name.slice(stack.length + 1), FILE_VARIABLES.start in container.env ? "project" : "bundle"] as const;
   });
   return new Map(await Promise.all(forms));
 }
@@ -47,7 +24,7 @@ export async function loadInDeployedForms(
   forms: DeployedForms | undefined,
   load: (wholeKeys: readonly string[]) => Promise<LoadResult>,
 ): Promise<LoadResult> {
-  const wholeKeys = keys.filter((key) => forms?.get(key)?.isBundle !== true);
+  const wholeKeys = keys.filter((key) => forms?.get(key) !== "bundle");
   const first = await load(wholeKeys);
   // A new folder that cannot be sent whole may still fit into a bundle. Without a coordinator, any may be a bundle.
   const needsBundle = (key: string): boolean =>

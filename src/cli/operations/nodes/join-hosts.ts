@@ -189,7 +189,7 @@ async function withReplacement(
   lockedKeys: readonly LockedKey[],
 ): Promise<JoinRequest> {
   const { context, flags, prompts, printer, signal } = job;
-  const old = await findReplacedNode(context, nodes, request);
+  const old = findReplacedNode(nodes, request);
   if (old === undefined || (flags.name === undefined && !flags.yes && !context.canPrompt)) return request;
   if (flags.yes) {
     await prompts.runExclusive(() => printConsequences(context, old, request));

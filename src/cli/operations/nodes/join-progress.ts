@@ -136,7 +136,7 @@ export class JoinProgressPrinter {
 
 /**
  * Returns what the user must see of a finished step even without --verbose, or "". Only results that are known to be
- * routine are left out, so an older coordinator's warning shows, and so does a change to a firewall or a jump host.
+ * routine are left out, so a change to a firewall or a jump host shows.
  */
 function noteOfStep({ step, state, message, note }: JoinProgress): string {
   return note ?? (state === "skipped" || ROUTINE_STEPS.has(step) ? "" : message);

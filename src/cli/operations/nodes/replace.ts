@@ -4,7 +4,6 @@
 import type { JoinRequest, NodeView } from "#contract/nodes/nodes.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { supports } from "#core/model/features.ts";
 import { formatMeshEndpoint } from "#core/model/network/mesh-endpoint.ts";
 import { knownHostLinesFor, parseKnownHosts, removeKeyCommand } from "#ssh/config/known-hosts.ts";
 import { fingerprintOfKeyLine } from "#ssh/keys/host-keys.ts";
@@ -22,17 +21,10 @@ export function hasAddress(
 }
 
 /** Returns the disconnected node that has the requested name, or without a name, the host's address. */
-export async function findReplacedNode(
-  context: CliContext,
-  nodes: readonly NodeView[],
-  request: JoinRequest,
-): Promise<NodeView | undefined> {
-  const node = nodes
+export function findReplacedNode(nodes: readonly NodeView[], request: JoinRequest): NodeView | undefined {
+  return nodes
     .filter(({ presence, edge }) => presence !== "ready" && edge === undefined)
     .find((one) => (request.name === undefined ? hasAddress(one, request) : one.name === request.name));
-  if (node === undefined) return undefined;
-  const coordinator = await (await context.client())("GET /v1/version");
-  return supports(coordinator, "hostReplacement") ? node : undefined;
 }
 
 /**
@@ -123,7 +115,7 @@ export async function restoreProtection(
   hasReplaced: boolean,
 ): Promise<void> {
   const view = await readStandby(context);
-  const { node, isReplaced = false } = view?.lostStandby ?? {};
+  const { node, isReplaced = false } = view.lostStandby ?? {};
   const standby = isReplaced ? joinedNodes.find(({ name }) => name === node) : undefined;
   if (standby !== undefined) await reinstallStandby(context, standby.name);
   else if (hasReplaced && view?.isPaired === true)

@@ -4,9 +4,8 @@
 import type { DavitClient } from "#client/types.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { supports } from "#core/model/features.ts";
 import { functionStackName, isServerlessFunction, SCHEDULED_SUFFIX } from "#core/model/functions/function.ts";
-import { isJobMode, type StackSpec } from "#core/model/services/service-spec.ts";
+import { isJobMode } from "#core/model/services/service-spec.ts";
 
 export type FunctionView = {
   /** The name given to `davit function deploy`. For a function from a Compose file, the full service name. */
@@ -35,18 +34,6 @@ export async function listFunctions(client: DavitClient): Promise<readonly Funct
     };
   });
   return views.filter(({ service }) => !views.some(({ job }) => job === service));
-}
-
-/**
- * Throws if the stack has functions and the coordinator is too old for them. An old coordinator would treat a function
- * as an image, and the nodes would try to pull it from a registry.
- */
-export async function requireFunctionSupport(client: DavitClient, { name, services }: StackSpec): Promise<void> {
-  if (!services.some(({ template }) => isServerlessFunction(template.container))) return;
-  if (supports(await client("GET /v1/version"), "functions")) return;
-  throw new DavitError("not_supported", `cannot deploy ${name}: the coordinator is too old for functions`, {
-    hint: "run davit upgrade",
-  });
 }
 
 /** Finds a function by its name or its service name. Throws `not_found`. */

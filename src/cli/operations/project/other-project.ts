@@ -133,7 +133,6 @@ async function readDeployedStack(client: DavitClient, stack: string): Promise<De
   };
 }
 
-/** An older coordinator lacks the endpoint, and so gives the same answer as for a stack without a record. */
 export async function findRecordedProject(client: DavitClient, name: string): Promise<RecordedProjectView | undefined> {
   return await client("GET /v1/stacks/{name}/project", { name }).catch(ignoreNotFound);
 }

@@ -1,7 +1,6 @@
 // Installs a standby, waits until the cluster is protected, and shows the roles. `davit standby` and `davit node add`
 // share these steps.
 
-import { listIfSupported } from "#client/client.ts";
 import { NoAnswerError } from "#client/response-errors.ts";
 import type { StandbyRequest, StandbyView } from "#contract/cluster/standby.ts";
 import { DavitError } from "#core/base/errors.ts";
@@ -11,10 +10,10 @@ import { renderTable } from "../../render/table.ts";
 import { clientAvoiding } from "./other-coordinator.ts";
 import { notCompleteError, progressPrinter, waitForPair } from "./wait.ts";
 
-/** Returns undefined if the coordinator is too old to have a standby. */
-export async function readStandby(context: CliContext): Promise<StandbyView | undefined> {
-  const client = await context.client();
-  return (await listIfSupported(client("GET /v1/standby").then((view) => [view])))[0];
+export async function readStandby(context: CliContext): Promise<StandbyView> {
+  return await (
+    await context.client()
+  )("GET /v1/standby");
 }
 
 export async function installStandby(context: CliContext, request: StandbyRequest, print = printResult): Promise<void> {

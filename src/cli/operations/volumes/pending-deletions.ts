@@ -1,7 +1,6 @@
 // Waits for the deletion of volume data, and reports the data that a node cannot delete yet. The coordinator accepts a
 // deletion at once, so its answer does not mean that the data is gone.
 
-import { listIfSupported } from "#client/client.ts";
 import type { VolumeDeletionView } from "#contract/volumes/volumes.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { waitForOperation } from "../../base/poll.ts";
@@ -34,7 +33,7 @@ export async function waitForDeletions(
 ): Promise<void> {
   const client = await context.client();
   const remainingDeletions = await waitForOperation<readonly VolumeDeletionView[]>(context, {
-    read: async () => (await listIfSupported(client("GET /v1/volume-deletions"))).filter(matches),
+    read: async () => (await client("GET /v1/volume-deletions")).filter(matches),
     isDone: (deletions) => deletions.every(({ nodes }) => nodes.every(({ message }) => message !== "")),
     timeoutMs,
     operation: "the deletion",

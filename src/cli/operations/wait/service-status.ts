@@ -1,5 +1,5 @@
 // Decides what a waiting command says about a service: a short status, why it waits, and what has failed.
-// With an older coordinator, it says a little more. Pure.
+// Pure.
 
 import type { ProgressView } from "#contract/cluster/system.ts";
 import type { TaskView } from "#contract/services/tasks.ts";

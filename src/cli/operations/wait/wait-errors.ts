@@ -87,7 +87,7 @@ export function checkRoutesServed(progress: readonly ProgressView[]): void {
 function updatedServicesDetails(failedServices: readonly ProgressView[]): readonly ErrorDetail[] {
   const mixture = failedServices.find(({ deployment }) => deployment !== undefined)?.deployment?.mixture;
   if (mixture !== undefined) return mixture.map((message) => ({ message }));
-  // Coordinators before 0.6.0 report only this.
+  // An update that is no part of a deployment has only this.
   const names = new Set(failedServices.flatMap(({ failedUpdate }) => failedUpdate?.updatedServices ?? []));
   for (const { service } of failedServices) names.delete(service);
   if (names.size === 0) return [];

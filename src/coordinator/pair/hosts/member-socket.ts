@@ -12,10 +12,9 @@ import { MAX_PAIR_MESSAGE_BYTES } from "#core/pair/messages.ts";
 import type { MemberStream } from "#ssh/links/node-links.ts";
 
 /**
- * Who sent a forwarded request: the owner of the standby's socket, or a client of its TCP port. Only davit 0.3.0 sends
- * "loopback", which counts as "network".
+ * Who sent a forwarded request: the owner of the standby's socket, or a client of its TCP port.
  */
-export type RequestOrigin = "owner" | "loopback" | "network";
+export type RequestOrigin = "owner" | "network";
 
 /** The first line of a stream. A standby may be newer than its primary, so only add services and optional fields. */
 export type MemberRequest =

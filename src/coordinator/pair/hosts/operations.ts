@@ -7,7 +7,7 @@ import type { JoinProgress } from "#contract/nodes/nodes.ts";
 import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
 import { recordLostStandby } from "#core/commands/cluster/standby-protection.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
-import { nodeSupports } from "#core/model/features.ts";
+import { hasOutdatedAgent } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import type { ImageBlob } from "#core/model/services/image.ts";
 import type { World } from "#core/model/world.ts";
@@ -200,8 +200,7 @@ function checkRoles({ world, machine }: StandbyOperationsInput, node: Node, witn
         "name a node of the main site",
       );
     if (presence.get(id) !== "ready") throw addError("unavailable", `${name} does not answer`, "see davit node ls");
-    if (!nodeSupports(state, id, "standby"))
-      throw addError("conflict", `the agent of ${name} is too old`, "run davit upgrade");
+    if (hasOutdatedAgent(state, id)) throw addError("conflict", `the agent of ${name} is too old`, "run davit upgrade");
   }
   return primary;
 }
@@ -263,7 +262,6 @@ async function removeStandby(input: StandbyOperationsInput, node: Node, report: 
   const progress = { step: "uninstall", message: "stop its service and delete its data" };
   report({ ...progress, state: "started", elapsedMs: 0 });
   try {
-    // An older agent prints nothing.
     const output = (await runOnHost(input, node, "rm", removal)).trim() || "{}";
     const { keptDataDir } = JSON.parse(output) as StandbyRemovalResult;
     if (keptDataDir !== undefined)

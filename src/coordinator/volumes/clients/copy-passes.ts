@@ -101,7 +101,7 @@ async function send(
   );
 }
 
-/** Installs `rsync` if it is missing. Hosts that joined with davit 0.2.0 or earlier do not have it yet. */
+/** Installs `rsync` if it is missing. An upgrade goes on without it, if the host has no package mirror. */
 async function installRsync(host: HostCommands): Promise<void> {
   const isInstalled = async (program: string): Promise<boolean> =>
     (await host.exec([program, "--version"], { root: true })).exitCode === 0;

@@ -127,9 +127,7 @@ async function* exportArchive(
   { name, backup }: Volume,
 ): AsyncGenerator<Uint8Array, string | void> {
   const mayPause = backup?.pause !== false;
-  let liveReason: string | undefined = mayPause
-    ? `the agent of ${node.name} is too old`
-    : "the volume has pause: false";
+  let liveReason: string | undefined = "the volume has pause: false";
   async function* read(): AsyncGenerator<Uint8Array, void> {
     const result = yield* operations.stream(node, "exportArchive", { volume: name, mayPause });
     if (result !== null) ({ liveReason } = result);

@@ -1,8 +1,8 @@
 // Calls a node's agent to list its volumes, to update a volume's history, and to swap newly copied data into a volume.
 // The history is stored with the data and shows whether that data is current.
 
-import { DavitError, ignoreNotFound } from "#core/base/errors.ts";
-import { nodeSupports } from "#core/model/features.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { hasOutdatedAgent, nodeSupports } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import type { DataHistory } from "#core/model/volumes/data-history.ts";
 import type { DataPlace, FoundDatabase } from "#core/model/volumes/database-files.ts";
@@ -18,8 +18,6 @@ import type {
   CheckFilesResponse,
 } from "#core/protocol/volume-store-calls.ts";
 import type { Inventory } from "#core/volumes/inventory.ts";
-import { listVolumes } from "#ssh/host-data/host-volumes.ts";
-import { createAgentShell } from "../../agent-client/agent-shell.ts";
 import type { AgentClient } from "../../agent-client/client.ts";
 
 /** Timeout for requests that touch only a few small files per volume. */
@@ -28,10 +26,7 @@ const TIMEOUT_MS = 30_000;
 const DATABASES_TIMEOUT_MS = 7_000;
 
 export type VolumeStoreClient = {
-  /**
-   * Lists the node's volumes with their histories. Agents of davit 0.2.0 report no histories. Returns undefined if the
-   * agent is too old to list volumes.
-   */
+  /** Lists the node's volumes with their histories. Returns undefined if its agent is outdated. */
   readonly list: (node: Node) => Promise<Inventory>;
   /**
    * Records the role of the node's data, such as "primary", and returns the data's history. Rejects with `conflict` if
@@ -48,7 +43,7 @@ export type VolumeStoreClient = {
     withWriters?: boolean,
   ) => Promise<ReadonlyMap<string, PlaceFacts>>;
   readonly inspectImage: (node: Node, request: InspectImageRequest) => Promise<InspectImageResponse>;
-  /** Resolves when the node has the image of a task that moves there, or at once if its agent is too old for that. */
+  /** Resolves when the node has the image of a task that moves there. */
   readonly prepareImage: (node: Node, request: PrepareImageRequest) => Promise<void>;
   /** Swaps the data of a staging volume into the volume. The replaced data is kept. */
   readonly swapInStagedData: (node: Node, request: ActivateRequest) => Promise<ActivateResponse>;
@@ -88,13 +83,9 @@ export async function findData(
 export function createVolumeStoreClient(agents: AgentClient, getState: () => State): VolumeStoreClient {
   return {
     list: async (node) => {
-      if (nodeSupports(getState(), node.id, "volumeOperations")) {
-        const { volumes } = await agents.requestJson(node, "listVolumes", {}, TIMEOUT_MS);
-        return new Map(volumes.map((volume) => [volume.name, volume]));
-      }
-      if (!nodeSupports(getState(), node.id, "hostCommands")) return undefined;
-      const clusterIdByVolume = await listVolumes(createAgentShell(agents, node));
-      return new Map([...clusterIdByVolume].map(([name, id]) => [name, { name, labels: { "davit.cluster": id } }]));
+      if (hasOutdatedAgent(getState(), node.id)) return undefined;
+      const { volumes } = await agents.requestJson(node, "listVolumes", {}, TIMEOUT_MS);
+      return new Map(volumes.map((volume) => [volume.name, volume]));
     },
     assignRole: (node, json) => agents.requestJson(node, "assignVolumeRole", { json }, TIMEOUT_MS),
     checkFiles: (node, json) => agents.requestJson(node, "checkVolumeFiles", { json }, TIMEOUT_MS),
@@ -106,7 +97,7 @@ export function createVolumeStoreClient(agents: AgentClient, getState: () => Sta
     },
     inspectImage: (node, json) => agents.requestJson(node, "inspectImage", { json }, TIMEOUT_MS),
     prepareImage: async (node, json) => {
-      await agents.requestJson(node, "prepareImage", { json }).catch(ignoreNotFound);
+      await agents.requestJson(node, "prepareImage", { json });
     },
     swapInStagedData: (node, json) => agents.requestJson(node, "activateVolume", { json }),
   };

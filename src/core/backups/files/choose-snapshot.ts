@@ -2,7 +2,7 @@
 // a host's folder or an image's volume, so the errors name them. Pure.
 
 import { DavitError } from "../../base/errors.ts";
-import { nodeSupports } from "../../model/features.ts";
+import { hasOutdatedAgent } from "../../model/features.ts";
 import type { Node } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { isSameSnapshot } from "../volume-backups.ts";
@@ -80,7 +80,7 @@ export function chooseFileReader(
       `the backups are on the edge node ${reader.name}, which does not get their password, so it cannot read single files`,
       { hint: "restore the backup as a new volume: davit volume restore NEW --from PLACE --from-volume VOLUME" },
     );
-  if (nodeSupports(state, reader.id, "clusterBackups")) return reader;
+  if (!hasOutdatedAgent(state, reader.id)) return reader;
   throw new DavitError("not_supported", `the agent of ${reader.name} is too old to read single files of a backup`, {
     hint: "run davit upgrade, then try again",
   });

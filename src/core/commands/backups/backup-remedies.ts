@@ -5,13 +5,7 @@
 import { reportedHoldsOf } from "../../backups/holds.ts";
 import { loginFlags } from "../../backups/login.ts";
 import { missingBackupSecrets } from "../../backups/settings-errors.ts";
-import {
-  addRepositoryNodeRemedy,
-  backupFailureCauseOf,
-  backupRecordOf,
-  repositoryOf,
-  ownsRepository,
-} from "../../backups/volume-backups.ts";
+import { addRepositoryNodeRemedy, backupRecordOf, repositoryOf, ownsRepository } from "../../backups/volume-backups.ts";
 import { quoteWord } from "../../base/shell-word.ts";
 import type { Volume } from "../../model/records.ts";
 import { parseRepository } from "../../model/volumes/backup-repository.ts";
@@ -52,7 +46,7 @@ export function warningRemedy(state: State, volume: Volume): string | undefined 
 }
 
 export function failureRemedy(state: State, volume: Volume, failure: RunFailure): string | undefined {
-  const cause = backupFailureCauseOf(failure);
+  const { cause } = failure;
   if (cause === "refused") return refusalRemedy(state, volume, failure);
   if (failure.restore === undefined) return undefined;
   const command = restoreCommand(state, volume, failure.restore);

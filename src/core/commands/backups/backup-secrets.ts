@@ -37,7 +37,7 @@ export function ensureDefaultPassword(state: State, value: SecretValue, context:
 }
 
 /**
- * Whether the volume's password is one that davit 0.2.0 has generated at random. No user knows such a password, so it
+ * Whether the volume's password is one that davit once generated at random. No user knows such a password, so it
  * is lost if the coordinator is restored from an older backup. Both passwords are in Base64.
  */
 export function isRandomPassword(volume: Volume, password: string, derivedPassword: string): boolean {
@@ -101,7 +101,7 @@ export function backupSecrets(
  * and would use the node's credentials. `secrets` is the result of `backupSecrets`.
  */
 export function checkKeysAreNotEmpty(state: State, volume: Volume, secrets: Readonly<Record<string, string>>): void {
-  // The scripts for old agents drop line breaks and zero bytes.
+  // Line breaks and zero bytes are dropped before restic gets the value.
   const variable = S3_KEY_VARIABLES.find((name) => name in secrets && /^[\s\0]*$/.test(atob(secrets[name] ?? "")));
   if (variable === undefined || !hasConfinedWriter(state, volume.stack)) return;
   throw new DavitError(

@@ -12,7 +12,7 @@ import { volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
 import { isDataMissing, pinOf } from "../../facts/volumes/copies.ts";
 import { transferOf } from "../../facts/volumes/volume-transfers.ts";
 import type { ClusterBackup, StackEntry } from "../../model/cluster/cluster-backup.ts";
-import { nodeSupports } from "../../model/features.ts";
+import { hasOutdatedAgent } from "../../model/features.ts";
 import type { Node, Service } from "../../model/records.ts";
 import type { StoredImage } from "../../model/services/image.ts";
 import { parseRepository } from "../../model/volumes/backup-repository.ts";
@@ -99,9 +99,7 @@ function dataObstacle(world: World, { name, node, nodeId, volume }: ClusterData)
 export function nodeObstacle({ state, presence }: World, { id, name }: Node): Obstacle | undefined {
   if (presence.get(id) === "lost") return fail(`${name} is lost`);
   if (presence.get(id) !== "ready") return wait(`${name} does not answer`);
-  return nodeSupports(state, id, "clusterBackups")
-    ? undefined
-    : fail(`the agent of ${name} is too old: run davit upgrade`);
+  return hasOutdatedAgent(state, id) ? fail(`the agent of ${name} is too old: run davit upgrade`) : undefined;
 }
 
 /**

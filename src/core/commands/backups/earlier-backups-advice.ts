@@ -2,7 +2,6 @@
 // the volume's name only, and a name such as `shop_a_data` fits both the stack `shop` and a removed `shop_a`. Pure.
 
 import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
-import { isLegacyEarlierBackupsMessage } from "../../facts/services/legacy-texts.ts";
 import { fitsOneStack, grantsOf } from "../../grants/stack-scope.ts";
 import { isGranted } from "../../model/access/grants.ts";
 import type { Volume } from "../../model/records.ts";
@@ -10,8 +9,7 @@ import type { BackupFailureText } from "../../model/volumes/volume-backup.ts";
 import type { State } from "../../model/world.ts";
 
 export function mayBeOtherStacksBackups(state: State, { name, stack }: Volume, failure: BackupFailureText): boolean {
-  const { message, hasEarlierBackups = isLegacyEarlierBackupsMessage(message) } = failure;
-  if (!hasEarlierBackups || stack === undefined || fitsOneStack(name)) return false;
+  if (failure.hasEarlierBackups !== true || stack === undefined || fitsOneStack(name)) return false;
   return confinedPatternsOf(state, stack).length > 0 && !isGranted(grantsOf(state, stack), `volume=${name}`);
 }
 

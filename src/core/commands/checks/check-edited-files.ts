@@ -1,5 +1,5 @@
-// Checks a rollback against edits of writable local files and folders that are in no version, and so stay. davit 0.4.0
-// made such edits, and still does as a command line or an agent. Pure.
+// Checks a rollback against edits of writable local files and folders that are in no version, and so stay. Old
+// volumes may have such edits. Pure.
 
 import { DavitError } from "../../base/errors.ts";
 import { specOf } from "../../facts/services/current-version.ts";

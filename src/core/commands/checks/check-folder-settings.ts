@@ -1,5 +1,5 @@
 // Checks the settings of a local folder's volume. A file whose backups or second copy cannot start there is deployed
-// without them and with a warning, because releases up to 0.5.0 accept it. Once they run, errors are refused. Pure.
+// without them and with a warning, because it may be deployed already. Once they run, errors are refused. Pure.
 
 import { volumeViolations } from "../../grants/missing-grants.ts";
 import { StackScope } from "../../grants/stack-scope.ts";

@@ -5,7 +5,7 @@ import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
 import { isHugePublicNetwork, overlaps } from "../../base/ip-address.ts";
 import { describeSize } from "../../base/sizes.ts";
-import { clusterOf, nodeNamesWithout, putCluster } from "../../facts/nodes/nodes.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { addressProblems, IPV4_MAPPED_NETWORK, type TrustedProxies } from "../../model/network/ingress.ts";
 import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "../../model/nodes/log-retention.ts";
 import type { State } from "../../model/world.ts";
@@ -51,11 +51,6 @@ function checkCanTrust(state: State, addresses: readonly string[]): void {
   }
   const [problem] = addressProblems("the trusted list", addresses);
   if (problem !== undefined) throw new DavitError("invalid_input", problem, { hint });
-  const olderNodes = nodeNamesWithout(state, "trustedProxies").join(", ");
-  if (olderNodes !== "")
-    throw new DavitError("not_supported", `cannot trust a load balancer: the agent on ${olderNodes} is too old`, {
-      hint: "run davit upgrade",
-    });
 }
 
 export function logRetentionOf(state: State): LogRetention {

@@ -8,7 +8,7 @@ import { DavitError } from "../../base/errors.ts";
 import { isStoredAsLost } from "../../facts/nodes/nodes.ts";
 import { gatewaysOf, hasReached, isEdgeNode, leaseMsOf, MAIN_SITE, withLease } from "../../facts/nodes/sites.ts";
 import { formatRoundedDuration } from "../../facts/services/rollouts.ts";
-import { nodeSupports } from "../../model/features.ts";
+import { hasOutdatedAgent } from "../../model/features.ts";
 import { formatMeshEndpoint, meshEndpointProblem } from "../../model/network/mesh-endpoint.ts";
 import type { EdgeSettings, Node } from "../../model/records.ts";
 import { findCluster, type State } from "../../model/world.ts";
@@ -60,7 +60,7 @@ function checkNewGateway(state: State, node: Node, addressProblem: string | unde
     });
   if (findCluster(state)?.encryption === "off")
     throw new DavitError("conflict", `${prefix}: edge nodes need WireGuard, but this cluster has --encryption off`);
-  if (!nodeSupports(state, node.id, "edgeNodes"))
+  if (hasOutdatedAgent(state, node.id))
     throw new DavitError("conflict", `${prefix}: its agent is too old`, { hint: "run davit upgrade" });
 }
 

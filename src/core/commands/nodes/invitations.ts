@@ -6,7 +6,6 @@ import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { gatewaysOf, MAIN_SITE } from "../../facts/nodes/sites.ts";
-import { nodeSupports } from "../../model/features.ts";
 import {
   type DeviceKeys,
   type NodeInvitation,
@@ -85,21 +84,6 @@ function checkEdgeNodesCanJoin(state: State, prefix: string): void {
     throw new DavitError("conflict", `${prefix}: edge nodes need WireGuard, but this cluster has --encryption off`, {
       hint: "that cannot be changed later, so edge nodes need a new cluster",
     });
-  // Earlier agents expect a fixed address for each peer.
-  const outdated = [...state.node.values()]
-    .filter(
-      ({ id, edge, confirmedDeadAtMs }) =>
-        edge === undefined && confirmedDeadAtMs === undefined && !nodeSupports(state, id, "edgeNodes"),
-    )
-    .map(({ name }) => name);
-  if (outdated.length > 0)
-    throw new DavitError(
-      "conflict",
-      `${prefix}: the agent of ${outdated.sort().join(", ")} is too old for edge nodes`,
-      {
-        hint: "run davit upgrade",
-      },
-    );
   if (gatewaysOf(state).length === 0)
     throw new DavitError("conflict", `${prefix}: the cluster has no gateway`, {
       hint: "choose a node that the device can reach, and run davit node update NODE --gateway HOST",

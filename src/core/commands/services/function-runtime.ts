@@ -6,9 +6,9 @@ import { deepEqual } from "../../base/canonical.ts";
 import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { isEdgeNode } from "../../facts/nodes/sites.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
-import { keepsRuntime } from "../../facts/services/stop-first.ts";
+import { isOutdated } from "../../model/features.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
-import type { NodeStatus, Service } from "../../model/records.ts";
+import type { Service } from "../../model/records.ts";
 import { desiredReplicas } from "../../model/scale.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
@@ -37,25 +37,22 @@ function syncGroup(state: State, nowMs: number, isEdge: boolean): CommandOutcome
   if (runtimes.length === 0 || deepEqual(runtimes, cluster[field])) return unchanged(undefined);
   const changeSet = new ChangeSet();
   changeSet.addChange(putCluster({ ...cluster, [field]: runtimes }));
-  if (runtimes.length > 1 || cluster[field] === undefined) return changeSet.finish(undefined);
+  // An outdated agent would get no replacements for its tasks.
+  if (runtimes.length > 1 || cluster[field] === undefined || liveNodes.some(isOutdated))
+    return changeSet.finish(undefined);
   const changeReason = `the nodes have a new runtime for functions (${runtimes.join("")})`;
   const runningTasks = [...state.task.values()].filter(({ desired }) => desired === "running");
   const tasksByService = Map.groupBy(runningTasks, ({ serviceId }) => serviceId);
   for (const service of state.service.values()) {
     const isConcerned = tasksByService.get(service.id)?.some(({ nodeId }) => isInGroup(nodeId)) ?? !isEdge;
     if (!isConcerned || !isRunningFunction(state, service)) continue;
-    const obstacle = reasonNotToRestart(state, service, liveNodes);
-    if (obstacle === undefined) addRestart(changeSet, service, changeReason, nowMs);
-    else changeSet.addEvent(standardEvent("service.not_restarted", service, `${changeReason}, but ${obstacle}`));
+    // A restart would resume the update.
+    if (state.rollout.get(service.id)?.state.endsWith("paused") !== true)
+      addRestart(changeSet, service, changeReason, nowMs);
+    else
+      changeSet.addEvent(standardEvent("service.not_restarted", service, `${changeReason}, but its update is paused`));
   }
   return changeSet.finish(undefined);
-}
-
-function reasonNotToRestart(state: State, service: Service, nodes: readonly NodeStatus[]): string | undefined {
-  // A restart would resume the update.
-  if (state.rollout.get(service.id)?.state.endsWith("paused") === true) return "its update is paused";
-  const { template } = currentVersion(state, service).spec;
-  return nodes.some((node) => keepsRuntime(template, node)) ? "a restart would lose requests" : undefined;
 }
 
 /**

@@ -77,8 +77,7 @@ export function wakeServices(state: State, ids: readonly ServiceId[], nodeName: 
 /**
  * Returns the sleeping services that a node's report wakes. `waiting` lists the services for which a connection is
  * waiting, and `active` those that have received traffic. Any traffic wakes a service that has kept a task, because
- * that task answers, so no connection waits. In a light sleep, the task may have answered before it was frozen, or on a
- * node whose agent is too old to freeze it.
+ * that task answers, so no connection waits. In a light sleep, the task may have answered before it was frozen.
  */
 export function servicesToWake(
   state: State,

@@ -306,11 +306,7 @@ export function removeStackVolume(deploy: DeployContext, volume: Volume): readon
       ? []
       : [`volume ${volume.name} is no longer backed up or copied`];
   }
-  const {
-    changes,
-    deletingNodeNames,
-    outdatedNodeNames: oldAgentNodeNames,
-  } = planDataDeletion(deploy.state, volume, deploy.context.nowMs);
+  const { changes, deletingNodeNames } = planDataDeletion(deploy.state, volume, deploy.context.nowMs);
   const isPreview = [...deploy.state.volume.values()].some(
     ({ stack, expiresAtMs }) => stack === deploy.stack && expiresAtMs !== undefined,
   );
@@ -323,8 +319,5 @@ export function removeStackVolume(deploy: DeployContext, volume: Volume): readon
     volume,
     deletingNodeNames.length === 0 ? "" : describeDeletion(volume, deletingNodeNames) + exception,
   );
-  return oldAgentNodeNames.map(
-    (node) =>
-      `volume ${volume.name}: its data stays on ${node}, whose agent is too old to delete it: on that host, run docker volume rm ${volume.name}`,
-  );
+  return [];
 }

@@ -7,12 +7,11 @@ import { optionalField } from "../../base/optional-field.ts";
 import { programOf } from "../../base/program-name.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
 import { mainServiceOf } from "../../facts/services/sidecars.ts";
-import { nodeSupports } from "../../model/features.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
 import type { Service } from "../../model/records.ts";
 import { oneOffName } from "../../model/services/one-off-name.ts";
 import { isProgram } from "../../model/services/program.ts";
-import type { Constraint, ContainerSpec, ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
+import type { ContainerSpec, ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
 import { isDatabaseServer } from "../../model/volumes/database-files.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
@@ -95,7 +94,7 @@ function copyService(
       );
     const id = context.newId<"service">();
     const name = oneOffName(sourceSpec.name, id);
-    const spec = oneOffSpec(name, sourceSpec, options, constraintsExcludingOldAgents(state, sourceSpec.name));
+    const spec = oneOffSpec(name, sourceSpec, options);
     checkService(`run ${sourceSpec.name}`, spec, context);
     const changeSet = new ChangeSet();
     const record = changeSet.create("service", {
@@ -127,7 +126,6 @@ function oneOffSpec(
   name: string,
   { stack, links, unpinned, template, update, rollback }: ServiceSpec,
   options: OneOffOptions,
-  constraints: readonly Constraint[],
 ): ServiceSpec {
   const { hostname: _hostname, postStart: _postStart, preStop: _preStop, command, ...container } = template.container;
   const { resources, placement } = template;
@@ -156,7 +154,7 @@ function oneOffSpec(
       // Reserve nothing, so that the container also fits on a node that is fully reserved.
       resources: { ...resources, reservations: { ...resources.reservations, cpus: 0, memoryBytes: 0 } },
       placement: {
-        constraints: [...placement.constraints, ...constraints],
+        constraints: placement.constraints,
         platforms: placement.platforms,
         spreadOver: [],
         maxPerNode: 0,
@@ -173,20 +171,6 @@ function oneOffSpec(
 
 function withoutStrategy({ strategy: _strategy, ...policy }: ServiceSpec["update"]): ServiceSpec["update"] {
   return policy;
-}
-
-/** Returns the nodes whose agents cannot run one-off containers. */
-export function nodesWithoutOneOffSupport(state: State): readonly { readonly id: string; readonly name: string }[] {
-  return [...state.node.values()].filter(({ id }) => !nodeSupports(state, id, "oneOffs"));
-}
-
-function constraintsExcludingOldAgents(state: State, name: string): readonly Constraint[] {
-  const oldNodes = nodesWithoutOneOffSupport(state);
-  if (oldNodes.length > 0 && oldNodes.length === state.node.size)
-    throw new DavitError("not_supported", `cannot run a command for ${name}: the agents of all nodes are too old`, {
-      hint: "run davit upgrade, then try again",
-    });
-  return oldNodes.map(({ id }) => ({ attribute: "node.id", operator: "!=", value: id }));
 }
 
 /** Removes the given one-off services, if they still exist. The scheduler then removes their containers. */

@@ -47,8 +47,6 @@ function findPreviousFiles(state: State, spec: ServiceSpec): FolderMount | undef
   if (service === undefined || next.mounts.some(({ target }) => target === PREVIOUS_FILES_FOLDER)) return undefined;
   const current = currentVersion(state, service).spec.template.container;
   if (ASSET_VARIABLES.some((name) => current.env[name] !== next.env[name])) return undefined;
-  // The new version may run on older agents, which cannot unpack the large files.
-  if (FILE_VARIABLES.isLarge in current.env && !(FILE_VARIABLES.isLarge in next.env)) return undefined;
   const [files, previous] = [folderAt(current, FILES_FOLDER), folderAt(current, PREVIOUS_FILES_FOLDER)];
   if (deepEqual(files, folderAt(next, FILES_FOLDER))) return previous;
   return isUnfinished(state, service) ? (previous ?? files) : files;

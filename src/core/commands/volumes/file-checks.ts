@@ -12,7 +12,7 @@ import { localDataOf, plainPath } from "../../facts/volumes/local-data.ts";
 import { hasSentFiles } from "../../facts/volumes/sent-files.ts";
 import { volumeReplicaOf } from "../../facts/volumes/volume-replicas.ts";
 import { transferOf } from "../../facts/volumes/volume-transfers.ts";
-import { nodeSupports } from "../../model/features.ts";
+import { hasOutdatedAgent } from "../../model/features.ts";
 import type { Volume } from "../../model/records.ts";
 import type { CopyContent } from "../../model/volumes/sent-files.ts";
 import type { InactiveCopy } from "../../model/volumes/volume-pin.ts";
@@ -45,7 +45,7 @@ export function fileChecksOf(state: State): readonly FileCheck[] {
           ? copy.presence === "present" && copy.content !== "written"
           : transfer === undefined && isLeftConfiguration(state, volume, copy) && !isInUse(state, volume, copy.nodeId),
       )
-      .filter(({ nodeId }) => nodeSupports(state, nodeId, "sentFiles"))
+      .filter(({ nodeId }) => !hasOutdatedAgent(state, nodeId))
       .map(({ nodeId, role, content }) => {
         const key = [volume.id, volume.index, nodeId, role, pin.lineage?.generation].join(" ");
         return { volume, nodeId, role, content, key };

@@ -17,7 +17,7 @@ import { dataOf } from "../../facts/volumes/task-data.ts";
 import { OLD_COPY_REASON, oldDataNodesOf } from "../../facts/volumes/volume-replicas.ts";
 import { transferOf } from "../../facts/volumes/volume-transfers.ts";
 import { DraftState } from "../../model/draft-state.ts";
-import { nodeSupports } from "../../model/features.ts";
+import { hasOutdatedAgent } from "../../model/features.ts";
 import type { Change, EventDraft, Task, Volume } from "../../model/records.ts";
 import type { State, World } from "../../model/world.ts";
 import { unavailabilityOf } from "../../place/place.ts";
@@ -124,8 +124,8 @@ function mustFailOver({ world, view, group: { nodeId, services }, tasks }: Input
   const node = world.state.node.get(nodeId);
   if (tasks.length === 0) return false;
   if (node === undefined || node.confirmedDeadAtMs !== undefined) return true;
-  // An agent that has gone back to an earlier release reports no writes.
-  if (world.failoverSuspended || !nodeSupports(world.state, nodeId, "sentFiles")) return false;
+  // An outdated agent may report no writes.
+  if (world.failoverSuspended || hasOutdatedAgent(world.state, nodeId)) return false;
   const delayMs = Math.max(...services.map((service) => specOf(world.state, service).replaceAfterMs ?? 0));
   const areAllDown = tasks.every((task) => task.nodeId === undefined || isDownDuringEngineOutage(world, task));
   return view.isUnresponsiveFor(nodeId, delayMs) || (areAllDown && view.hasEngineBeenDownTooLong(nodeId, delayMs));
@@ -161,7 +161,6 @@ function chooseNode({ world, view, group }: Input): NodeId | undefined {
   const oldNodeIds = group.volumes.flatMap((volume) => oldDataNodesOf(world.state, volume));
   const volumeIds = group.volumes.map(({ id }) => id);
   const best = bestNodeFor(world, view.nowMs, volumeIds, group.nodeId, (id) => {
-    if (!nodeSupports(world.state, id, "sentFiles")) return "its agent is too old";
     return oldNodeIds.includes(id) ? OLD_COPY_REASON : findObstacle(world, group, id);
   });
   return "nodeId" in best ? best.nodeId : undefined;

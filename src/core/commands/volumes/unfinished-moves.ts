@@ -7,7 +7,6 @@ import { asId, type VolumeId } from "../../base/ids.ts";
 import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { copyOn, pinOf } from "../../facts/volumes/copies.ts";
 import { isAbandonedFirstCopy } from "../../facts/volumes/volume-replicas.ts";
-import { nodeSupports } from "../../model/features.ts";
 import type { Change } from "../../model/records.ts";
 import type { UnfinishedMove } from "../../model/volumes/volume-transfer.ts";
 import type { State } from "../../model/world.ts";
@@ -24,12 +23,10 @@ export function endFirstCopyAndKeepData(id: VolumeId, nowMs: number): Update {
     const { nodeId: to } = replica;
     // If the node has an earlier copy, that copy stays instead. The staging volume may share its files through hard links.
     const volumeIds = replica.volumeIds.filter((volumeId) => !copyOn(pinOf(state, volumeId), to, "inactive"));
-    const canKeep = nodeSupports(state, to, "volumeOperations");
     // The time comes first, because the start of the ID becomes part of the name of the replaced data.
     const moveId = asId<"volumeTransfer">(`${Math.round(nowMs).toString(36)}${id}`);
     const changes: Change[] = [{ op: "delete", kind: "volumeReplica", id }];
-    if (canKeep && volumeIds.length > 0)
-      changes.push(addUnfinishedMove(state, { id: moveId, volumeIds, to, staging: "copying" }));
+    if (volumeIds.length > 0) changes.push(addUnfinishedMove(state, { id: moveId, volumeIds, to, staging: "copying" }));
     return outcomeOf(undefined, changes);
   };
 }

@@ -9,7 +9,6 @@ import { dataNodesOf, isDataMissing, nodesWith, pinOf } from "../../facts/volume
 import { volumeReplicaOf } from "../../facts/volumes/volume-replicas.ts";
 import { checkNotPaused, transferInProgressError, transferOf } from "../../facts/volumes/volume-transfers.ts";
 import { isMountedOnlyGlobally, servicesMounting } from "../../facts/volumes/volume-users.ts";
-import { nodeSupports } from "../../model/features.ts";
 import type { Node, Volume } from "../../model/records.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
@@ -215,10 +214,6 @@ function useReplacedData(
   { volume, replaced, node }: { readonly volume: Volume; readonly replaced: Volume; readonly node: Node },
   prefix: string,
 ): CommandOutcome<Volume> {
-  if (!nodeSupports(state, node.id, "volumeOperations"))
-    throw new DavitError("not_supported", `${prefix}: its agent is too old`, {
-      hint: "run davit upgrade, then try again",
-    });
   checkNotBlocked(state, volume, prefix);
   const userNames = servicesMounting(state, replaced).map(({ name }) => name);
   if (userNames.length > 0)

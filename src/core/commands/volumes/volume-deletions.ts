@@ -7,7 +7,6 @@ import { isNodeAway, nodeName } from "../../facts/nodes/nodes.ts";
 import { copiesWith, isDataMissing, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { volumeExists } from "../../facts/volumes/removed-volumes.ts";
 import { mayHaveDataOf } from "../../facts/volumes/volume-users.ts";
-import { nodeSupports } from "../../model/features.ts";
 import type { PendingDataDeletion, VolumeDeletion } from "../../model/nodes/host-leftovers.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import { type State, volumeByName } from "../../model/world.ts";
@@ -17,8 +16,6 @@ export type DeletionPlan = {
   readonly changes: readonly Change[];
   /** The names of the nodes that are known to have data and will delete it, including removed nodes. */
   readonly deletingNodeNames: readonly string[];
-  /** The names of the nodes that keep their data because their agent is too old to delete it. */
-  readonly outdatedNodeNames: readonly string[];
 };
 
 /**
@@ -79,22 +76,18 @@ export function planDeletionOn(
     copiesWith(pin, "current").find((copy) => copy.dataId)?.dataId,
   ];
   const targets: PendingDataDeletion[] = [];
-  const outdatedNodeNames: string[] = [];
   for (const nodeId of [...ids].sort()) {
     const existing = existingTargets.find((target) => target.nodeId === nodeId);
     const isKnownToHaveData = nodesWithData.has(nodeId) || existing?.isKnownToHaveData === true;
-    const canDelete = isNodeRemoved(state, nodeId) || nodeSupports(state, nodeId, "hostCommands");
     const wasHostAway = isKnownToHaveData && isNodeAway(state, nodeId);
     const currentDataId = existing?.currentDataId ?? dataId;
     const waiting = wasHostAway && { wasHostAway, ...optionalField("currentDataId", currentDataId) };
-    if (canDelete)
-      targets.push({
-        nodeId,
-        ...conditionsOf(existing, requestedAtMs),
-        ...(isKnownToHaveData && { isKnownToHaveData }),
-        ...waiting,
-      });
-    else if (isKnownToHaveData) outdatedNodeNames.push(nodeName(state, nodeId));
+    targets.push({
+      nodeId,
+      ...conditionsOf(existing, requestedAtMs),
+      ...(isKnownToHaveData && { isKnownToHaveData }),
+      ...waiting,
+    });
   }
   const deletingNodeNames = targets
     .filter(({ isKnownToHaveData }) => isKnownToHaveData === true)
@@ -108,11 +101,7 @@ export function planDeletionOn(
     ...optionalField("generation", generation),
     ...optionalField("stack", stack),
   };
-  return {
-    changes: putDeletion(record),
-    deletingNodeNames: deletingNodeNames.sort(),
-    outdatedNodeNames: outdatedNodeNames.sort(),
-  };
+  return { changes: putDeletion(record), deletingNodeNames: deletingNodeNames.sort() };
 }
 
 /** A further request under the same name does not show the user the data whose deletion already waits. */

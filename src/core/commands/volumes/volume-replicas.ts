@@ -28,7 +28,7 @@ import {
 } from "../../facts/volumes/volume-replicas.ts";
 import { NO_SPACE_REASON } from "../../facts/volumes/volume-transfers.ts";
 import { mountsVolume, servicesMounting } from "../../facts/volumes/volume-users.ts";
-import { isOutdated } from "../../model/features.ts";
+import { hasOutdatedAgent } from "../../model/features.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
 import type { DataHistory } from "../../model/volumes/data-history.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS, type VolumeReplica } from "../../model/volumes/volume-replica.ts";
@@ -214,12 +214,12 @@ export type ReplicaAction =
 
 /**
  * Returns the next action for a replica. `isSourceAbandoned` means that a user has abandoned the primary data, so the replica
- * is no longer synced. `syncsEmptyVolumes` means that the last sync also covered any empty volumes. davit 0.2.0 skipped
+ * is no longer synced. `syncsEmptyVolumes` means that the last sync also covered any empty volumes. Old syncs skipped
  * those, so a replica without this flag is synced immediately.
  */
 export function nextReplicaAction(world: World, replica: VolumeReplica, nowMs: number): ReplicaAction {
   const { state, presence } = world;
-  const canRunCommands = (id: NodeId): boolean => presence.get(id) === "ready" && !isOutdated(state.nodeStatus.get(id));
+  const canRunCommands = (id: NodeId): boolean => presence.get(id) === "ready" && !hasOutdatedAgent(state, id);
   const isStagingTaken = replica.volumeIds.some((id) => hasUnfinishedMove(state, id, replica.nodeId, "copying"));
   if (!canRunCommands(replica.nodeId) || isStagingTaken) return { kind: "wait" };
   if (replica.stagedAtMs !== undefined) return { kind: "activate", atMs: replica.stagedAtMs };

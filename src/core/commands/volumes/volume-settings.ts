@@ -88,7 +88,7 @@ export function desiredVolume(state: State, stack: string, existing: Volume, spe
  * stack that set the current settings, if that stack is not the owner.
  */
 function canReplaceSettings(state: State, stack: string, existing: Volume, spec: VolumeSpec): boolean {
-  // davit 0.2.0 did not record which stack configured the backups and the replica.
+  // The oldest volumes do not record which stack configured the backups and the replica.
   const isConfiguringStackUnknown = existing.configuredByStack === undefined && owningStackOf(existing) === undefined;
   if (!hasBackupOrReplica(spec))
     return isConfiguringStackUnknown

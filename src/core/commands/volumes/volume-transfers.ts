@@ -18,7 +18,7 @@ import {
   uncopyableReason,
 } from "../../facts/volumes/volume-transfers.ts";
 import { isMountedByGlobalService, servicesMounting } from "../../facts/volumes/volume-users.ts";
-import { type Feature, nodeSupports } from "../../model/features.ts";
+import { hasOutdatedAgent } from "../../model/features.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
 import type { VolumeTransfer } from "../../model/volumes/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
@@ -201,15 +201,10 @@ function checkCopyable(volume: Volume, prefix: string): void {
   });
 }
 
-function checkNodeCanCopy(
-  { state, presence }: World,
-  { id, name }: Node,
-  prefix: string,
-  feature: Feature = "volumeOperations",
-): void {
+function checkNodeCanCopy({ state, presence }: World, { id, name }: Node, prefix: string): void {
   if (presence.get(id) !== "ready")
     throw new DavitError("unavailable", `${prefix}: ${name} does not answer`, { hint: "see davit node ls" });
-  if (nodeSupports(state, id, feature)) return;
+  if (!hasOutdatedAgent(state, id)) return;
   throw new DavitError("not_supported", `${prefix}: the agent of ${name} is too old to copy data`, {
     hint: "run davit upgrade, then try again",
   });
@@ -235,8 +230,7 @@ export function resolveDataSource(
     nodeRef === undefined
       ? dataNodeOf(state, volume, prefix, hint)
       : findByNameOrId("node", state.node.values(), nodeRef);
-  // Only an export needs an agent that supports volume operations. Backups also work with older agents.
-  checkNodeCanCopy(worldOf(state), node, prefix, verb === "export" ? undefined : "hostCommands");
+  checkNodeCanCopy(worldOf(state), node, prefix);
   return { volume, node };
 }
 

@@ -48,7 +48,7 @@ import { describeDeletion, planDataDeletion, planDeletionOn } from "./volume-del
 
 /**
  * Removes a volume. Throws `in_use` while a service mounts it or a task still uses it. With `withData`, also deletes
- * its data unless it is external, and throws `not_supported` if a node's agent is too old for that.
+ * its data unless it is external.
  */
 export function removeVolume(ref: string, withData = false): Command<Volume> {
   return (state, { nowMs }) => {
@@ -116,8 +116,7 @@ function removeSingleVolume(
   changeSet.addChange({ op: "delete", kind: "volumePin", id: volume.id });
   let consequence = "forgotten; its data stays on the node";
   if (withData && !volume.external) {
-    const { changes, deletingNodeNames, outdatedNodeNames } = planDataDeletion(state, volume, nowMs);
-    throwIfAgentsTooOld(`cannot remove volume ${volume.name}`, outdatedNodeNames);
+    const { changes, deletingNodeNames } = planDataDeletion(state, volume, nowMs);
     changeSet.addChanges(changes);
     consequence = deletingNodeNames.length === 0 ? "it had no data" : describeDeletion(volume, deletingNodeNames);
   }
@@ -139,8 +138,7 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
     if (oldNodeIds.length === 0) return outcomeOf(volume, wasResetToEmpty === true ? [putPin(pin)] : []);
     checkStaleDataIsSafeToDelete(state, volume);
     checkNoRunningTask(state, volume, oldNodeIds);
-    const { changes, deletingNodeNames, outdatedNodeNames } = planDeletionOn(state, volume, new Set(oldNodeIds), nowMs);
-    throwIfAgentsTooOld(`cannot delete old data of ${volume.name}`, outdatedNodeNames);
+    const { changes, deletingNodeNames } = planDeletionOn(state, volume, new Set(oldNodeIds), nowMs);
     const changeSet = new ChangeSet();
     // A pin without copies stays for its `hasReplacedData`, so that ended tasks do not count as proof that data exists.
     const next = discard(pin, "inactive", oldNodeIds);
@@ -175,14 +173,6 @@ function checkNoRunningTask(state: State, { name }: Volume, nodeIds: readonly No
   if (task === undefined) return;
   throw new DavitError("in_use", `cannot delete the old data of ${name}: ${taskName(task, state)} uses it`, {
     hint: `compare the copies in davit volume ls, and choose one: davit volume use ${name} --node NODE`,
-  });
-}
-
-function throwIfAgentsTooOld(prefix: string, nodes: readonly string[]): void {
-  if (nodes.length === 0) return;
-  const agents = nodes.length === 1 ? "the agent is" : "the agents are";
-  throw new DavitError("not_supported", `${prefix}: ${agents} too old to delete data on ${nodes.join(", ")}`, {
-    hint: "run davit upgrade, then try again",
   });
 }
 

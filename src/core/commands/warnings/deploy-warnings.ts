@@ -3,7 +3,6 @@
 import { intendedConsistencyOf } from "../../backups/consistency.ts";
 import { backupSettingsErrors } from "../../backups/settings-errors.ts";
 import { deepEqual } from "../../base/canonical.ts";
-import { nodeNamesWithout } from "../../facts/nodes/nodes.ts";
 import { isDesiredOrNotTerminated, serviceNameOf, taskLeaseMs, templateOf } from "../../facts/services/tasks.ts";
 import { nodesWith, tiedNodesOf } from "../../facts/volumes/copies.ts";
 import { localDataOf } from "../../facts/volumes/local-data.ts";
@@ -12,7 +11,6 @@ import { expiresWithPreview } from "../../facts/volumes/preview-volumes.ts";
 import { isConfiguration } from "../../facts/volumes/sent-files.ts";
 import { isMountedOnlyGlobally, mountsVolume } from "../../facts/volumes/volume-users.ts";
 import { stateAfter } from "../../model/draft-state.ts";
-import { redirectsOrCompresses } from "../../model/network/ingress.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
@@ -42,14 +40,6 @@ export function unlistedVolumeWarnings(state: State, spec: StackSpec, kept: read
   );
 }
 
-function olderIngressWarnings(state: State, services: readonly ServiceSpec[]): readonly string[] {
-  if (!services.some(({ ingress = [] }) => ingress.some(redirectsOrCompresses))) return [];
-  const names = nodeNamesWithout(state, "trustedProxies").join(", ");
-  return names === ""
-    ? []
-    : [`the agent on ${names} serves routes without redirect_from and compress: run davit upgrade`];
-}
-
 export function serviceWarnings(state: State, services: readonly ServiceSpec[]): readonly string[] {
   return [
     ...placementWarnings(state, services),
@@ -63,7 +53,6 @@ export function serviceWarnings(state: State, services: readonly ServiceSpec[]):
     ),
     ...services.flatMap((service) => tasksWithoutLeaseWarning(state, service) ?? []),
     ...traefikWarnings(state, services),
-    ...olderIngressWarnings(state, services),
   ];
 }
 

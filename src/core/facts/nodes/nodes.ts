@@ -5,7 +5,7 @@ import { deepEqual } from "../../base/canonical.ts";
 import { asId, type NodeId } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { isIpv6 } from "../../base/ip-address.ts";
-import { type Feature, nodeSupports } from "../../model/features.ts";
+import { hasOutdatedAgent } from "../../model/features.ts";
 import type { NodeCondition } from "../../model/nodes/node-conditions.ts";
 import type { Change, Cluster, Node, Task } from "../../model/records.ts";
 import { findCluster, type State, type World } from "../../model/world.ts";
@@ -60,11 +60,9 @@ export function nodesAroundTasks(state: State, tasks: readonly Pick<Task, "nodeI
   return [...state.node.values()].filter(({ edge }) => edge === undefined || sites.has(edge.site));
 }
 
-/** Returns the sorted names of the nodes whose agents have reported a version that lacks the feature. */
-export function nodeNamesWithout(state: State, feature: Feature): readonly string[] {
-  const olderNodes = [...state.node.values()].filter(
-    ({ id }) => state.nodeStatus.has(id) && !nodeSupports(state, id, feature),
-  );
+/** Returns the sorted names of the nodes whose agents are older than the previous release. */
+export function outdatedNodeNames(state: State): readonly string[] {
+  const olderNodes = [...state.node.values()].filter(({ id }) => hasOutdatedAgent(state, id));
   return olderNodes.map(({ name }) => name).sort();
 }
 

@@ -2,53 +2,9 @@
 // the patterns match what those releases wrote, and never change. Decisions in new code use a field, or the `kind` of
 // an error. Pure.
 
-import type { ErrorKind, TaskFailureCause } from "#contract/base/constants.ts";
-import type { ServiceVersion, SupersedeCause } from "../../model/records.ts";
-import type { BackupFailureCause } from "../../model/volumes/volume-backup.ts";
-import { startFailureCause } from "./docker-errors.ts";
-
-const TASK_CAUSES: readonly (readonly [RegExp, TaskFailureCause])[] = [
-  [/^image \S+( was not found|: its registry refused)/, "image_unknown"],
-  [/^image /, "image_pull"],
-  [/^(external )?volume \S+ is /, "volume"],
-  [/^unhealthy/, "health_check"],
-  [/^it was stopped outside davit/, "external_stop"],
-];
-
-export function legacyTaskFailureCause(reason: string, isRejected: boolean): TaskFailureCause {
-  const cause = TASK_CAUSES.find(([pattern]) => pattern.test(reason))?.[1];
-  return cause ?? (isRejected || /^(start|create) container/.test(reason) ? startFailureCause(reason) : "exit");
-}
-
-/** Agents up to 0.6.0 do not report `hasExitedCleanly`. */
+/** Agents of the previous release do not report `hasExitedCleanly`. */
 export function isLegacyCleanExit(reason: string): boolean {
   return reason.startsWith("it ended by itself with exit code 0, and its restart policy starts it again");
-}
-
-/** Agents and coordinators up to 0.3.0 send these errors without their kind. */
-export function legacyErrorKind(message: string): ErrorKind | undefined {
-  if (message === "a standby is being added or removed") return "standby_busy";
-  if (message.includes("the new data is not there any more")) return "staged_data_missing";
-  return message.includes("davit did not make backup") ? "foreign_layout" : undefined;
-}
-
-export function legacySupersedeCause(message: string): SupersedeCause {
-  if (/^(rolled back|version \d+ failed)/.test(message)) return "rollback";
-  return message.startsWith("its update failed") ? "update_after_failure" : "update";
-}
-
-/** Whether the version was adopted: a restored coordinator has reconstructed it from what it found on the nodes. */
-export function hasLegacyAdoptionReason({ reason }: ServiceVersion): boolean {
-  return reason === "found on the nodes when the coordinator was restored";
-}
-
-export function legacyBackupFailureCause(message: string): BackupFailureCause | undefined {
-  if (/davit volume backup \S+ --force/.test(message)) return "refused";
-  return message.includes("If --delete-previous has already deleted") ? "data_deleted" : undefined;
-}
-
-export function isLegacyEarlierBackupsMessage(message: string): boolean {
-  return message.startsWith("the volume is new to davit, but ");
 }
 
 /** The lists in which a name without an underscore, which could be an ordinary word, is known to be a name. */
@@ -72,7 +28,7 @@ export function legacyNameLists(text: string): readonly string[] {
   return NAME_LISTS.flatMap((pattern) => text.match(pattern) ?? []);
 }
 
-/** Takes out what the texts of 0.3.0 say about other stacks: their names, priorities, constraints and backups. */
+/** Takes out what stored texts say about other stacks: their names, priorities, constraints and backups. */
 export function hideInLegacyPhrases(text: string, reader: PhraseReader): string {
   const { hideOthers, hideUnknown, isOwnStack, mayHaveBackupsOf } = reader;
   const hideUser = (name: string): string => (isOwnStack(name) ? name : hideUnknown(name));

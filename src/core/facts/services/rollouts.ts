@@ -11,7 +11,6 @@ import {
   type UpdateStrategy,
 } from "../../model/services/update-policy.ts";
 import { type State, versionKey } from "../../model/world.ts";
-import { legacySupersedeCause } from "./legacy-texts.ts";
 
 /** Returns the rollout of the service's last change, once the planner has started it. */
 export function currentRolloutOf(state: State, { id, version, forceUpdateCount }: Service): Rollout | undefined {
@@ -193,7 +192,7 @@ function hasShownFailure(rollout: Rollout): boolean {
 }
 
 export function supersedeCauseOf({ outcome }: ServiceVersion): SupersedeCause | undefined {
-  return outcome?.state === "superseded" ? (outcome.supersededBy ?? legacySupersedeCause(outcome.message)) : undefined;
+  return outcome?.state === "superseded" ? outcome.supersededBy : undefined;
 }
 
 /** Whether the update to this version had failed when a later deployment replaced it. */

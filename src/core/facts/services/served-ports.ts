@@ -102,7 +102,7 @@ export function isGoodAnswer(status: number): boolean {
   return status > 0 && status < SERVER_ERROR_STATUS;
 }
 
-/** Agents before 0.6.0 report only listeners on exposed ports. */
+/** A status without `listeningPorts` reports only listeners on exposed ports. */
 export function listensForConnections(status: TaskStatus | undefined): boolean {
   return status?.isListening === true || (status?.listeningPorts?.length ?? 0) > 0;
 }

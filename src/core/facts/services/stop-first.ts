@@ -1,7 +1,5 @@
 // Decides whether a task must never run at the same time as the task that it replaces. Pure.
 
-import { type Build, supports } from "../../model/features.ts";
-import { isServerlessFunction } from "../../model/functions/function.ts";
 import { isWritableVolume } from "../../model/services/mounts.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
 
@@ -18,9 +16,4 @@ export function stopFirstReason({ onLeaseLost, container }: TaskTemplate): strin
   if (onLeaseLost === "stop") return "it must never run twice";
   const volume = container.mounts.find(isWritableVolume);
   return volume && `it can write to ${volume.target}`;
-}
-
-/** Whether a function is not restarted for an older agent's runtime, because that agent would lose its requests. */
-export function keepsRuntime(template: TaskTemplate, agent: Build): boolean {
-  return isServerlessFunction(template.container) && needsStopFirst(template) && !supports(agent, "heldRequests");
 }

@@ -11,7 +11,6 @@ import type { Service, ServiceVersion, Task, TaskState, TaskStatus } from "../..
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
 import { type State, versionKey, type World } from "../../model/world.ts";
 import { engineDownCondition, isLost } from "../nodes/nodes.ts";
-import { legacyTaskFailureCause } from "./legacy-texts.ts";
 import { isKeptRunning } from "./restarts.ts";
 import { SERVER_ERROR_STATUS } from "./served-ports.ts";
 
@@ -140,7 +139,7 @@ export function failureCauseOf(status: TaskStatus | undefined): TaskFailureCause
   if (status === undefined || status.reason === "") return undefined;
   const hasEndedAttempt = status.attempt > 1 || status.state === "complete" || failedAttempts(status) > 0;
   if (status.failureCause !== undefined || !hasEndedAttempt) return status.failureCause;
-  return legacyTaskFailureCause(status.reason, status.state === "rejected");
+  return status.state === "rejected" ? "container_start" : "exit";
 }
 
 export function isImageFailure(cause: TaskFailureCause | undefined): boolean {

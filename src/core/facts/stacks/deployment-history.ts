@@ -195,7 +195,7 @@ function withOutcome(state: State, deployment: Deployment, tasksOf: TaskLookup):
 }
 
 /**
- * Releases before 0.6.0 kept no records. The versions of their last deployment have the same creation time. The services
+ * A stack may be older than these records. The versions of its last deployment have the same creation time. The services
  * that it removed are not known, so those that it added count as part of the deployment before it too.
  */
 function inferHistory(state: State, stack: string, services: readonly Service[]): History {

@@ -24,7 +24,7 @@ export function isConfiguration(state: State, volume: Volume): boolean {
   );
 }
 
-/** False if there are no files. davit 0.4.0 deletes those of edits, if a cluster goes back to it. */
+/** False if there are no files. An earlier return to an old release may have deleted those of edits. */
 export function areStored({ configFile }: State, files: SentFiles | undefined): boolean {
   return files?.parts?.every((id) => configFile.has(id)) === true;
 }

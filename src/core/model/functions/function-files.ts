@@ -37,10 +37,8 @@ export const FILE_VARIABLES = {
   writesAnywhere: "DAVIT_FUNCTION_WRITES_ANYWHERE",
   /** Set if the project's folder is sent as it is: `auto`, or the command that the user has given. */
   start: "DAVIT_FUNCTION_START",
-  /** Tells a command line of davit 0.6.0 to leave out the files that Git ignores. */
+  /** Tells a command line of the previous release to leave out the files that Git ignores. */
   omitsIgnored: "DAVIT_FUNCTION_OMITS_IGNORED",
-  /** Set if the files exceed what agents of davit 0.3.0 unpack. */
-  isLarge: "DAVIT_FUNCTION_LARGE",
   /** The HashedAssets of a framework's server, as JSON. */
   hashedAssets: "DAVIT_FUNCTION_HASHED_ASSETS",
 } as const;

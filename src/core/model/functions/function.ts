@@ -55,7 +55,7 @@ export const RUNTIME_VARIABLES = {
   /** Set by the agent: the task's `stop_grace_period`. */
   stopGraceMs: "DAVIT_FUNCTION_STOP_GRACE_MS",
   /**
-   * Makes a working directory in memory read-only. Not set for a function that davit 0.2.0 could deploy, because such a
+   * Makes a working directory in memory read-only. Not set for a single file with a default export, because such a
    * function may rely on writing there.
    */
   isReadOnly: "DAVIT_FUNCTION_READ_ONLY",

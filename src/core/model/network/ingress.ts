@@ -249,11 +249,6 @@ export function needsReload(route: IngressSpec): boolean {
   return Object.keys(optionsOf(route)).length > 0;
 }
 
-/** Releases before 0.4.0 ignore these options. */
-export function redirectsOrCompresses({ redirectTo, compress }: IngressSpec): boolean {
-  return redirectTo !== undefined || compress === true;
-}
-
 /** Whether a certificate for `pattern` is valid for `host`. A wildcard matches exactly one label. */
 export function coversHost(pattern: string, host: string): boolean {
   if (pattern === host) return true;

@@ -23,7 +23,7 @@ export type MeshRoutes = {
   readonly encryption: "wireguard" | "off";
   /** UDP port that WireGuard listens on, on every node. */
   readonly port: number;
-  /** Set if the ingress and published ports answer on the hosts' IPv6 addresses. Older agents ignore it. */
+  /** Set if the ingress and published ports answer on the hosts' IPv6 addresses. */
   readonly ipv6?: true;
   readonly trustedProxies?: TrustedProxies;
   /** The preferred gateway for packets between sites. Absent if the cluster has no edge nodes or no gateway. */
@@ -88,7 +88,7 @@ export type Endpoint = {
    * agents ignore it.
    */
   readonly excludedNetworks?: readonly string[];
-  /** The task was given up with its node, so other nodes end their connections to it. Older agents ignore it. */
+  /** The task was given up with its node, so other nodes end their connections to it. */
   readonly isAbandoned?: true;
 };
 
@@ -115,7 +115,7 @@ export type ServiceRoutes = {
   /** The full name, such as `shop_web`. */
   readonly name: string;
   readonly stack?: string;
-  /** Set if a confined token can change the stack. Its DNS names then yield to other stacks'. Older agents ignore it. */
+  /** Set if a confined token can change the stack. Its DNS names then yield to other stacks'. */
   readonly isConfined?: true;
   /** The name inside the stack, such as `web`. Equals the full name if the service has no stack. */
   readonly shortName: string;
@@ -130,7 +130,7 @@ export type ServiceRoutes = {
   readonly networks: readonly { readonly network: string; readonly aliases: readonly string[] }[];
   /** Additional names in all of the service's networks. Another service's own name takes precedence over them. */
   readonly names?: readonly string[];
-  /** The containers' host name in lower case, if it has dots. Older agents ignore it. */
+  /** The containers' host name in lower case, if it has dots. */
   readonly dottedHostname?: string;
   /**
    * Aliases that this service's tasks use for other services, which are identified by full name. Absent if there are
@@ -167,7 +167,7 @@ export type NetworkRoutes = {
   readonly name: string;
   /** If true, the network gives its members no access to addresses outside the cluster. */
   readonly internal: boolean;
-  /** Agents only store it, for a coordinator that is restored from a backup. Absent in routes of 0.2.0 and earlier. */
+  /** Agents only store it, for a coordinator that is restored from a backup. Absent in an outdated node's routes. */
   readonly ownership?: NetworkOwnership;
 };
 

@@ -27,6 +27,6 @@ export type UsageReading = {
   readonly tasks: Readonly<Record<string, TaskCounters>>;
   /** The services that have ingress routes, by id. */
   readonly services: Readonly<Record<string, Counters>>;
-  /** The routes of the services that have several, by route key. Agents before davit 0.5.0 omit them. */
+  /** The routes of the services that have several, by route key. */
   readonly routes?: Readonly<Record<string, Counters>>;
 };

@@ -58,7 +58,7 @@ export type Rollout = {
     readonly previousState: RolloutState;
     readonly atMs: WallMs;
     readonly isManual: boolean;
-    /** Absent for other failures, and before davit 0.4.0. */
+    /** Absent for other failures, and in old records. */
     readonly cause?: PauseCause;
   };
   /** How many promote and resume requests have been handled. Absent means none. */

@@ -26,7 +26,7 @@ export function specHashes(spec: ServiceSpec, hash: Hash): SpecHashes {
 }
 
 /**
- * Releases before 0.5.0 neither store nor send `automatic`, nor do those before 0.7.0 `hasDefaultRestart`. An unchanged
+ * Old versions of a service lack `automatic`, and the previous release sends no `hasDefaultRestart`. An unchanged
  * Compose file must stay unchanged for them.
  */
 export function hasSameSpec(

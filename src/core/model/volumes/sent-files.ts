@@ -1,13 +1,13 @@
 // Defines the files that deployments have sent for the volume of a writable `./file` or `./folder`. Pure.
 
-/** The fields are those of `VolumeSpec.folder`. davit 0.3.0 recorded no digest. */
+/** The fields are those of `VolumeSpec.folder`. Old records have no digest. */
 export type SentFiles = { readonly parts?: readonly string[]; readonly image?: string; readonly digest?: string };
 
 /** Files that were sent after the first ones. When no version has them any more, only their digest stays. */
 export type VolumeEdit = SentFiles & {
   readonly id: string;
   readonly digest: string;
-  /** Set if its nodes note each file, which a rollback needs after a task's write. davit 0.6.0 did not. */
+  /** Set if its nodes note each file, which a rollback needs after a task's write. The previous release did not. */
   readonly isMerged?: true;
 };
 

@@ -34,7 +34,7 @@ export type BackupConsistency = "moment" | "live" | "before";
 /** The stack's newest deployment at the time of a backup, and the images that had last run on the data. */
 export type WrittenBy = { readonly deployment?: number; readonly images?: readonly string[] };
 
-/** The fields of `WrittenBy` are absent for the snapshots of davit 0.5.0 or earlier. */
+/** The fields of `WrittenBy` are absent for old snapshots. */
 export type Snapshot = WrittenBy & {
   readonly id: string;
   readonly atMs: number;
@@ -44,9 +44,9 @@ export type Snapshot = WrittenBy & {
   readonly isIncomplete?: true;
   /** True if the `before` command did not run, because no container was running. */
   readonly isBeforeSkipped?: true;
-  /** The ID of the volume that made it. Absent for davit 0.2.0, and for snapshots that were made with restic alone. */
+  /** The ID of the volume that made it. Absent for old snapshots, and for those that were made with restic alone. */
   readonly volumeId?: string;
-  /** Absent for incomplete snapshots, if `before` did not run, and for those of davit 0.4.0 or earlier. */
+  /** Absent for incomplete snapshots, if `before` did not run, and for old snapshots. */
   readonly consistency?: BackupConsistency;
   /** The moment that the snapshot shows, which is shortly before `atMs`. */
   readonly momentMs?: number;
@@ -104,9 +104,8 @@ export type NextScheduledRun = { readonly schedule: string; readonly atMs?: numb
 export type RunFailure = {
   readonly atMs: number;
   readonly message: string;
-  /** Earlier releases omit it, so read it with `backupFailureCauseOf`. */
   readonly cause?: BackupFailureCause;
-  /** Set if the cause is that the repository has the backups of an earlier volume. Earlier releases omit it. */
+  /** Set if the cause is that the repository has the backups of an earlier volume. */
   readonly hasEarlierBackups?: true;
   readonly madeNoSnapshot?: true;
   /** For a restore: what was asked for. Earlier releases omit it. */
@@ -152,7 +151,7 @@ export type KeptBackups = {
   readonly isIncomplete?: true;
   /** Set if the volume did not make all of them, so that another cluster may still need them. */
   readonly mayBeForeign?: true;
-  /** Set if they are kept only because davit 0.2.0 made them, and nothing suggests that the data has changed. */
+  /** Set if they are kept only because their origin is not recorded, and nothing suggests that the data has changed. */
   readonly isOnlyForOldVersion?: true;
 };
 
@@ -220,7 +219,7 @@ export type VolumeBackup = {
     /** Set if nearly all files were deleted or rewritten since the previous backup. */
     readonly isRewritten?: true;
     readonly origin?: DataOrigin;
-    /** Set if davit 0.2.0 made the backup, so that `origin` is only the data that the volume had at the upgrade. */
+    /** Set if the backup recorded none, so that `origin` is only the data that the volume had at the upgrade. */
     readonly isOriginAssumed?: true;
     /** Set if the node in `origin` has saved a note about this snapshot next to the volume's data. */
     readonly isNotedOnNode?: true;
@@ -283,7 +282,7 @@ export type SnapshotResult = {
   readonly bytes: number;
   /** The number of bytes that were not yet in the repository. */
   readonly addedBytes: number;
-  /** The number of regular files, and how many of them are unchanged. Agents of davit 0.2.0 do not count them. */
+  /** The number of regular files, and how many of them are unchanged.  */
   readonly files?: number;
   readonly unchangedFiles?: number;
   /**

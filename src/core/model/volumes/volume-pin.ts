@@ -16,11 +16,11 @@ export type CurrentCopy = {
    * and while it is `missing`, tasks fail instead of starting with an empty volume.
    */
   readonly presence: "planned" | "present" | "missing";
-  /** In a shared volume: the services that are not global use this copy. Only davit 0.2.0 has left several such copies. */
+  /** In a shared volume: the services that are not global use this copy. Only old pins have several such copies. */
   readonly isTied?: true;
   /**
    * Set once the node has reported a history for it. A volume without one was then deleted, and created again by Docker.
-   * Otherwise such a volume holds data of davit 0.2.0, or data that a user has supplied.
+   * Otherwise such a volume holds data from before histories, or data that a user has supplied.
    */
   readonly hasHistory?: true;
   /**
@@ -81,7 +81,7 @@ export type VolumePin = {
   readonly isShared?: true;
   /**
    * Identifies the version (generation) of the current data. Absent until a node has reported the data. Also absent if
-   * davit 0.2.0 has changed this record since that report.
+   * a release without histories has changed this record since that report.
    */
   readonly lineage?: Lineage;
   /** Set while davit cannot tell which copy is the newest. */

@@ -31,7 +31,7 @@ export type VolumeReplica = {
   readonly syncEndedAtMs?: WallMs;
   /**
    * Set if the replica was synced by a davit version that also copies empty volumes. It does not mean that any volume
-   * is empty. Version 0.2.0 omitted empty volumes, so a replica without this flag is synced immediately.
+   * is empty. Old syncs omitted empty volumes, so a replica without this flag is synced immediately.
    */
   readonly syncsEmptyVolumes?: true;
   /**

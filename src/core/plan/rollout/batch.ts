@@ -105,7 +105,7 @@ export function makeRoomForNewTasks(
     if (allocation === undefined) continue;
     if (orderOf(view, snapshot, slot, oldTask).kind === "start-first")
       builder.placeWaitingTask(snapshot, replacement, new Set());
-    else if (mayBePrepared(view, replacement.template, allocation, oldTask))
+    else if (mayBePrepared(replacement.template, oldTask))
       builder.prepareWaitingTask(snapshot, replacement, allocation, oldTask.record);
     else if (!hasHealthyTask({ active }) || remainingStops-- > 0)
       builder.stopForReplacement(snapshot, oldTask, `updated to version ${specVersion}`, "update");
@@ -156,9 +156,7 @@ function nextAction(view: ClusterView, snapshot: ServiceSnapshot, slot: Slot): S
   if (order.kind === "start-first") return order;
   const allocation = view.simulatePlacement(service, version.version, { ...target, replacedTask: oldTask });
   if (allocation === undefined) return { kind: "wait" };
-  return mayBePrepared(view, template, allocation, oldTask)
-    ? { kind: "prepare", allocation, oldTask }
-    : { kind: "stop-first" };
+  return mayBePrepared(template, oldTask) ? { kind: "prepare", allocation, oldTask } : { kind: "stop-first" };
 }
 
 function prepareReplacement(

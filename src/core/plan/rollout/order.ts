@@ -7,7 +7,6 @@ import { stopFirstReason } from "../../facts/services/stop-first.ts";
 import { usesDocker } from "../../facts/volumes/hostnames.ts";
 import { handOverReason } from "../../facts/volumes/image-volumes.ts";
 import { imagePathsOf, localDataOf, placeOf, plainPath } from "../../facts/volumes/local-data.ts";
-import { supports } from "../../model/features.ts";
 import { isProgram } from "../../model/services/program.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
 import { chosenOrderOf } from "../../model/services/update-policy.ts";
@@ -73,7 +72,6 @@ function overlapRisk(view: ClusterView, snapshot: ServiceSnapshot, oldTask: Eval
   if (use !== undefined) return use;
   if (view.hasSidecars(snapshot.service)) return "it has sidecars";
   if (!isHealthy || record.nodeId === undefined) return "its task is not healthy";
-  if (!supports(view.nodeStatus(record.nodeId), "localPaths")) return "its node's agent is too old to report its data";
   const isServer =
     ingress.length > 0 || template.ports.some(({ protocol }) => protocol === "tcp") || status?.isListening === true;
   if (isServer) return stopFirstReason(oldTask.template ?? template);

@@ -8,8 +8,6 @@ import { isPausedByFailure } from "../../facts/services/rollouts.ts";
 import { needsStopFirst } from "../../facts/services/stop-first.ts";
 import { hasTerminated, awaitsStartOrder } from "../../facts/services/tasks.ts";
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
-import type { Allocation } from "../../place/place.ts";
-import type { ClusterView } from "../view/cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
 import { reasonToMove } from "./moves.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
@@ -21,21 +19,10 @@ export function isReadyToStart({ record, status }: EvaluatedTask): boolean {
 
 /**
  * Whether the new task can be prepared while the old task runs. This is impossible if `onLeaseLost` is "stop". Such a
- * task must never run in two places at the same time, so it is not placed while the old task exists. It is also
- * impossible on older agents, which start every task that they receive.
+ * task must never run in two places at the same time, so it is not placed while the old task exists.
  */
-export function mayBePrepared(
-  view: ClusterView,
-  template: TaskTemplate | undefined,
-  { nodeId }: Allocation,
-  oldTask: EvaluatedTask,
-): boolean {
-  return (
-    template?.onLeaseLost === "keep" &&
-    mayBeRunning(oldTask) &&
-    !hasTerminated(oldTask.status) &&
-    view.canPrepareTasks(nodeId)
-  );
+export function mayBePrepared(template: TaskTemplate | undefined, oldTask: EvaluatedTask): boolean {
+  return template?.onLeaseLost === "keep" && mayBeRunning(oldTask) && !hasTerminated(oldTask.status);
 }
 
 /** Whether the task may be running, so that its replacement must wait for it to stop. */

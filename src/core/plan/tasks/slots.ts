@@ -478,7 +478,7 @@ function replace(
   const placement = mayPrepareVersion(snapshot, version)
     ? view.simulatePlacement(snapshot.service, version, { slot, replacedTask: task })
     : undefined;
-  if (placement !== undefined && mayBePrepared(view, snapshot.versionOf(version)?.spec.template, placement, task))
+  if (placement !== undefined && mayBePrepared(snapshot.versionOf(version)?.spec.template, task))
     return builder.prepareReplacement(snapshot, input, placement, task.record);
   builder.createTask(snapshot, { ...input, waitReason: view.stopWaitReason(task.record) });
   builder.stopForReplacement(snapshot, task, reason);

@@ -48,7 +48,6 @@ import { canReachOtherData } from "../../facts/volumes/reachable-data.ts";
 import { isConfiguration } from "../../facts/volumes/sent-files.ts";
 import { type LockedVolume, lockedVolumes, followsAutomaticMove } from "../../facts/volumes/volume-transfers.ts";
 import { grantsToReturnTo } from "../../grants/missing-grants.ts";
-import { supports } from "../../model/features.ts";
 import { heartbeatIntervalMsOf } from "../../model/nodes/lease.ts";
 import type { Node, NodeStatus, Service, ServiceVersion, Task, Volume } from "../../model/records.ts";
 import { fencingToken } from "../../model/services/fencing-token.ts";
@@ -637,11 +636,6 @@ export class ClusterView {
     return volumes.some(
       (name) => volumeDeletion.get(name)?.targets.some((target) => target.nodeId === nodeId) === true,
     );
-  }
-
-  /** Whether a node's agent can prepare a task without starting it. */
-  canPrepareTasks(id: NodeId): boolean {
-    return supports(this.nodeStatus(id), "preparation");
   }
 
   /**

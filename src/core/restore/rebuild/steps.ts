@@ -67,7 +67,7 @@ export function startRebuild({ successors, areOldHostsOff, ...settings }: Rebuil
   };
 }
 
-/** Returns the services that the rehearsal stops. All services follow their folders, also those of davit 0.3.0. */
+/** Returns the services that the rehearsal stops. All services follow their folders, also old ones that did not. */
 function setStopped(
   state: State,
   changeSet: ChangeSet,

@@ -10,7 +10,7 @@ import { Badge, RelativeTime } from "./components.tsx";
 
 type BackupProps = { readonly backup: StackBackupSummary | undefined };
 
-/** Returns undefined if the coordinator is too old. A confined token does not ask: each refusal is an audit entry. */
+/** Returns undefined for a confined token. It does not ask, because each refusal is an audit entry. */
 export function useClusterBackup(): ClusterBackupView | undefined {
   const load = async (): Promise<ClusterBackupView | undefined> =>
     isUnconfined() ? await callApi("GET /v1/cluster-backup", {}) : undefined;

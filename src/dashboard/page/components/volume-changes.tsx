@@ -248,8 +248,7 @@ export function switchToStaleDataAction(volume: VolumeView, { ref, description, 
       </p>
     ),
     run: () => {
-      // An older coordinator names no other volumes, and would reject the field.
-      const body = isOldCopy ? { node, ...(otherVolumes.length > 0 && { otherVolumes }) } : {};
+      const body = isOldCopy ? { node, otherVolumes } : {};
       return callApi("POST /v1/volumes/{ref}/use", { ref, body });
     },
   };

@@ -18,11 +18,6 @@ const RECONNECT_DELAY_MS = 2_000;
 /** Pause between batches of log lines or events, so that the page stays responsive during a flood. */
 export const BATCH_PAUSE_MS = 100;
 const CONNECTION_CLOSED: Failure = { code: "unavailable", message: "the coordinator closed the connection" };
-const COORDINATOR_TOO_OLD: Failure = {
-  code: "not_supported",
-  message: "the coordinator is too old for the dashboard",
-  hint: "run davit upgrade",
-};
 
 export const clusterStore = new Store<Cluster | undefined>(undefined);
 export const usageStore = new Store<UsageView | undefined>(undefined);
@@ -69,7 +64,7 @@ export async function watchCluster(): Promise<void> {
   for (;;) {
     const error = await watch().then(
       () => CONNECTION_CLOSED,
-      (failure: Failure) => (failure.code === "not_found" ? COORDINATOR_TOO_OLD : failure),
+      (failure: Failure) => failure,
     );
     connectionErrorStore.set(error);
     if (error.code === "unauthenticated") return clusterStore.set(undefined);

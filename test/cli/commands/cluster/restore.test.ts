@@ -25,7 +25,6 @@ const restorer = createRestorer({
   files: { open: (dataDir) => openStore({ dataDir, clock }), replace: replaceStoreData },
   openNodeConnections: () => ({
     close: () => undefined,
-    readLegacyAgentState: () => Promise.reject(new Error("no way in")),
     dialer: { openControlStream: () => Promise.reject(new Error("no answer")) },
   }),
 });

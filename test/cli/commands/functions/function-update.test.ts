@@ -226,14 +226,6 @@ test("a project is sent without the Compose files and variables of its stack", a
   expect(await run("deploy -f stack.yml --env-file vars --detach")).toContain("nothing to change");
 });
 
-test("a version that fits older agents does not mount previous files that do not", async () => {
-  const { deploy, write, contentsAt } = await cluster({ "index.html": "one" });
-  await deploy(`. --publish 8081 -e ${FILE_VARIABLES.isLarge}=1`);
-  write("index.html", "two");
-  expect(await deploy(".")).toContain("files changed");
-  expect(await contentsAt(PREVIOUS_FILES_FOLDER)).toBeUndefined();
-});
-
 test.each([
   ["--data --backup /srv/backups", " --data", "its backups"],
   ["--schedule @daily --host b.test/x --publish 8081", "", "its schedule, the route b.test/x, the port 8081"],

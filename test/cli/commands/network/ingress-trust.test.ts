@@ -55,12 +55,6 @@ test.each([
   expect([await trust(argv), inRoutes()]).toEqual([expect.stringContaining(message), undefined]);
 });
 
-test("nobody is trusted while an agent is too old", async () => {
-  const { backend, trust, inRoutes } = await setUp();
-  backend.model.useOldAgent(backend.model.node("old"));
-  expect([await trust(["10.0.0.2"]), inRoutes()]).toEqual([expect.stringContaining("on old is too old"), undefined]);
-});
-
 test("the networks of a CDN, and large private ones, can be trusted", async () => {
   const { trust } = await setUp();
   expect(await trust(["104.64.0.0/10", "2a06:98c0::/29", "fc00::/7"])).toMatch(/^the ingress trusts/);

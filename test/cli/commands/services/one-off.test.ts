@@ -219,20 +219,16 @@ describe("davit run", () => {
     );
   });
 
-  test("`davit run` avoids nodes with old agents, and both `run` and `exec -e` suggest `davit upgrade` when all agents are old", async () => {
+  test("`davit run` avoids an outdated agent, and `exec -e` on one suggests `davit upgrade`", async () => {
     const { model, nodes, cli, plannedTask, client } = await shop();
     model.useOldAgent(nodes[0], 4);
     const stream = await client.runOneOff("shop_web", { tty: false }, "run");
     expect((await plannedTask()).nodeId).toBe(nodes[1]);
     stream.close();
     model.useOldAgent(nodes[1], 4);
-    for (const argv of [
-      ["run", "web"],
-      ["exec", "-e", "A=1", "web", "env"],
-    ]) {
-      const harness = cli();
-      expect([await harness.run(...argv), harness.stderr]).toEqual([2, expect.stringContaining("davit upgrade")]);
-    }
+    const harness = cli();
+    const exitCode = await harness.run("exec", "-e", "A=1", "web", "env");
+    expect([exitCode, harness.stderr]).toEqual([2, expect.stringContaining("davit upgrade")]);
   });
 });
 

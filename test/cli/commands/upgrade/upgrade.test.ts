@@ -7,9 +7,9 @@ import { join } from "node:path";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
 import { planCoordinator, planNodes } from "#cli/commands/upgrade/plan.ts";
 import { inspectCoordinator } from "#cli/operations/install/coordinator-host.ts";
-import type { BackupSpec } from "#contract/services/service-spec.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { asId } from "#core/base/ids.ts";
+import { PREVIOUS_RELEASE } from "#core/model/features.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { serve } from "#test/api/serving.ts";
 import { CoordinatorMachine, hash, NEW_BINARY } from "../../coordinator-machine.ts";
@@ -36,7 +36,7 @@ async function createUpgradeFixture(
   });
   const names = ["n1", "n2", "n3"];
   const ids = names.map((name) => serving.backend.model.node(name));
-  for (const id of ids) serving.backend.model.useOldAgent(id, 1);
+  for (const id of ids) serving.backend.model.useOldAgent(id, PREVIOUS_RELEASE.protocol);
   const run = (...words: string[]): Promise<number> => cli.run("upgrade", "--binary", NEW_FILE, ...words);
   const knows = (name: string, protocol: number): void => {
     const id = ids[names.indexOf(name)] ?? expect.fail(`there is no ${name}`);
@@ -46,6 +46,11 @@ async function createUpgradeFixture(
   };
   const upgraded = (): readonly string[] => serving.backend.upgraded.map(([id]) => names[ids.indexOf(id)] ?? "?");
   return { ...serving, cli, run, knows, upgraded, ids };
+}
+
+function upgradedMachine(): CoordinatorMachine {
+  const current = hash(NEW_BINARY);
+  return Object.assign(new CoordinatorMachine(), { installed: current, running: current, previous: hash("old") });
 }
 
 describe("davit upgrade", () => {
@@ -61,19 +66,6 @@ describe("davit upgrade", () => {
     }
   });
 
-  test.each([
-    ["davit.service", "0"],
-    ["my-own.service", "10s"],
-  ])(
-    "an upgrade removes the systemd start limit only from the coordinator unit that davit installed (unit: %s, resulting interval: %s)",
-    async (unit, expected) => {
-      const machine = Object.assign(new CoordinatorMachine(), { unit, startLimitInterval: "10s" });
-      const { run, cli } = await createUpgradeFixture(machine, ["y"]);
-      expect(await run("--user", "admin"), cli.stderr).toBe(0);
-      expect(machine.startLimitInterval).toBe(expected);
-    },
-  );
-
   test("davit upgrade leaves edge nodes to the coordinator, and does not wait for those that are offline", async () => {
     const { run, upgraded, backend, cli } = await createUpgradeFixture(new CoordinatorMachine());
     const { model } = backend;
@@ -86,17 +78,54 @@ describe("davit upgrade", () => {
     expect(cli.stdout.match(/^pi\d .*upgrade: waiting for the node/gm)).toHaveLength(2);
   });
 
-  test("davit upgrade replaces and restarts the coordinator, then upgrades the agents one by one, using the user's SSH login for old agents", async () => {
+  test("davit upgrade replaces and restarts the coordinator, then upgrades the agents one by one", async () => {
     const machine = new CoordinatorMachine();
-    const { run, knows, upgraded, backend, cli } = await createUpgradeFixture(machine, ["y"]);
-    knows("n2", 2);
-    expect(await run("--user", "admin"), cli.stderr).toBe(0);
+    const { run, upgraded, cli } = await createUpgradeFixture(machine, ["y"]);
+    expect(await run(), cli.stderr).toBe(0);
     expect(machine.done).toEqual(["upload", "restart"]);
     expect(machine.running).toBe(hash(NEW_BINARY));
     expect(machine.previous).toBe(hash("old"));
     expect(upgraded()).toEqual(["n1", "n2", "n3"]);
-    expect(backend.upgraded.map(([, request]) => request.login?.user)).toEqual(["admin", undefined, "admin"]);
     expect(cli.stdout).toContain("the coordinator and all nodes run this version");
+  });
+
+  test("an outdated coordinator is told to take the previous release first, and nothing changes", async () => {
+    const machine = new CoordinatorMachine();
+    const client = new Proxy((await serve()).client, {
+      apply: (target, _this, args: readonly unknown[]): unknown =>
+        args[0] === "GET /v1/version"
+          ? Promise.resolve({ version: "0.5.0", protocol: 10 })
+          : Reflect.apply(target, undefined, args),
+    });
+    const cli = new Harness({ client, coordinatorHost: machine.host });
+    expect(await cli.run("upgrade", "--binary", NEW_FILE, "--yes")).not.toBe(0);
+    expect(cli.stderr).toMatch(/runs davit 0\.5\.0[^]*install davit 0\.6\.0 first/);
+    expect(machine.done).toEqual([]);
+  });
+
+  test("a connected outdated node must get the previous release first, but a lost one or an edge node need not", async () => {
+    const machine = new CoordinatorMachine();
+    const { run, knows, upgraded, backend, cli } = await createUpgradeFixture(machine);
+    const { model } = backend;
+    model.useOldAgent(model.edgeNode("pi1", "shop"));
+    knows("n2", 10);
+    expect(await run("--yes")).toBe(1);
+    expect(cli.stderr).toMatch(/nothing was changed: n2: its agent \S+ is older than 0\.6\.0[^]*install davit 0\.6\.0/);
+    expect([...machine.done, ...upgraded()]).toEqual([]);
+    model.lose(asId("n2"));
+    expect(await run("--yes"), cli.stderr).toBe(0);
+    expect(model.state.node.get("pi1")?.edge?.upgrade).toBeDefined();
+  });
+
+  test("status names an outdated node that has come back, and it gets its upgrade, over SSH if it must", async () => {
+    const { run, knows, upgraded, backend, cli } = await createUpgradeFixture(upgradedMachine());
+    knows("n1", 1);
+    knows("n2", 10);
+    await cli.run("status");
+    expect(cli.stdout.replaceAll(/\s+/g, " ")).toContain("Its containers keep running, but it gets no new tasks");
+    expect(await run("--yes", "--user", "admin"), cli.stderr).toBe(0);
+    expect(upgraded()).toEqual(["n1", "n2", "n3"]);
+    expect(backend.upgraded.map(([, request]) => request.login?.user)).toEqual(["admin", undefined, undefined]);
   });
 
   test("davit upgrade resumes after it was killed and skips finished steps", async () => {
@@ -152,9 +181,9 @@ describe("davit upgrade", () => {
   });
 
   test("davit upgrade fails before it changes anything when an agent must be upgraded over SSH and there is no key", async () => {
-    const machine = new CoordinatorMachine();
+    const machine = upgradedMachine();
     const { run, knows, cli } = await createUpgradeFixture(machine, undefined, { SSH_AUTH_SOCK: "" });
-    knows("n2", 2);
+    for (const name of ["n1", "n3"]) knows(name, 1);
     expect(await run("--yes")).toBe(1);
     expect(cli.stderr).toMatch(/n1: its agent is upgraded over SSH, but there is no key[^]*n3: /);
     expect(cli.stderr).not.toContain("n2: its agent");
@@ -218,51 +247,20 @@ describe("davit upgrade --back", () => {
     machine.installed = hash(NEW_BINARY);
     machine.running = hash(NEW_BINARY);
     const { run, knows, backend, upgraded, cli } = await createUpgradeFixture(machine);
-    knows("n1", 2);
-    knows("n3", 2);
+    knows("n2", 10);
     expect(await run("--back", "--yes"), cli.stderr).toBe(0);
     expect(upgraded()).toEqual(["n1", "n3"]);
     expect(backend.upgraded.every(([, { previous }]) => previous === true)).toBe(true);
-    expect(machine.done).toEqual(["back to schema 7"]);
+    expect(machine.done).toEqual(["back to schema 16"]);
     expect(machine.running).toBe(hash("old"));
   });
 
-  test("`upgrade --back` changes nothing if the previous version could not reach an edge node", async () => {
-    const machine = new CoordinatorMachine();
-    machine.previous = hash("old");
-    machine.installed = hash(NEW_BINARY);
-    const { run, backend, upgraded, cli } = await createUpgradeFixture(machine);
-    backend.model.edgeNode("pi1", "shop");
+  test("`upgrade --back` refuses a binary from before the previous release, before it changes an agent", async () => {
+    const machine = Object.assign(upgradedMachine(), { previousFormats: "schema=15 protocol=10" });
+    const { run, upgraded, cli } = await createUpgradeFixture(machine);
     expect(await run("--back", "--yes")).not.toBe(0);
-    expect(cli.stderr).toContain("does not support edge nodes");
-    expect([upgraded(), machine.done]).toEqual([[], []]);
-  });
-
-  test("`upgrade --back` changes nothing while the ingress trusts a load balancer", async () => {
-    const machine = Object.assign(new CoordinatorMachine(), { previous: hash("old"), installed: hash(NEW_BINARY) });
-    const { run, backend, upgraded, cli } = await createUpgradeFixture(machine);
-    const { cluster } = backend.model.state;
-    const trustedProxies = { addresses: ["10.0.0.2"], proxyProtocol: true };
-    for (const [id, record] of cluster) cluster.set(id, { ...record, trustedProxies });
-    expect(await run("--back", "--yes")).not.toBe(0);
-    expect(cli.stderr).toContain("davit ingress trust --none");
-    expect([upgraded(), machine.done]).toEqual([[], []]);
-  });
-
-  test("`upgrade --back` changes nothing while the previous version's `keep` would remove the last backup of lost data", async () => {
-    const machine = Object.assign(new CoordinatorMachine(), { previous: hash("old"), installed: hash(NEW_BINARY) });
-    const { run, backend, upgraded, cli } = await createUpgradeFixture(machine);
-    const { state } = backend.model;
-    const id = asId<"volume">("v1");
-    const volume = { id, name: "data", driver: "local", driverOpts: {}, labels: {}, external: false };
-    const setBackup = (backup: BackupSpec) => state.volume.set(id, { ...volume, createdAtMs: 0, index: 1, backup });
-    setBackup({ repository: "/mnt", keep: { last: 1 } });
-    state.volumeBackup.set(id, { id, lastBackupBeforeDataLoss: { snapshot: "1a", bytes: 5 } });
-    expect(await run("--back", "--yes")).not.toBe(0);
-    expect(cli.stderr).toContain("volume data: its backups may have data that it lacks");
-    expect([upgraded(), machine.done]).toEqual([[], []]);
-    setBackup({ repository: "/mnt" });
-    expect(await run("--back", "--yes"), cli.stderr).toBe(0);
+    expect(cli.stderr).toContain("davit.previous is older than 0.6.0");
+    expect([...machine.done, ...upgraded()]).toEqual([]);
   });
 
   test("`upgrade --back` refuses a previous binary that does not run, before it changes an agent", async () => {

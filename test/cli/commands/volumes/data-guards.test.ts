@@ -31,16 +31,6 @@ async function serveDatabase() {
 }
 type Database = Awaited<ReturnType<typeof serveDatabase>>;
 
-/** Reports the protocol of 0.3.0, and rejects what that release does not know. */
-function olderCoordinator({ clientAs }: Database): DavitClient {
-  return new Proxy(clientAs("davit/0.3.0"), {
-    apply: (target, _this, args: readonly unknown[]): unknown => {
-      expect(JSON.stringify(args)).not.toMatch(/accept|dryRun|volume-risks|otherVolumes/);
-      return args[0] === "GET /v1/version" ? Promise.resolve({ protocol: 8 }) : Reflect.apply(target, undefined, args);
-    },
-  });
-}
-
 const STATES: readonly (readonly [string, string, (database: Database) => unknown])[] = [
   ["is intact", "own_writes", () => undefined],
   [
@@ -74,13 +64,11 @@ const ref = "shop_data";
 const DELETIONS: readonly (readonly [string, boolean, (database: Database) => Promise<unknown>])[] = [
   ["volume prune", false, ({ client }) => run(client, PRUNE)],
   ["volume prune --force", true, ({ client }) => run(client, `${PRUNE} --force`)],
-  ["volume prune with an older coordinator", false, (database) => run(olderCoordinator(database), PRUNE)],
   ["volume rm", true, ({ client }) => run(client, `volume rm ${REPLACED} --detach`)],
   ["node rm --volumes --yes", true, ({ client }) => run(client, "node rm n2 --volumes --yes")],
   ["a request for old copies", false, ({ client }) => client(OLD_COPIES, { ref })],
   ["a request for the other volume's old copies", false, ({ client }) => client(OLD_COPIES, { ref: "shop_logs" })],
   ["a request that accepts more", true, ({ client }) => client(OLD_COPIES, { ref, accept: "maybe_last" })],
-  ["a request of the command line 0.3.0", true, ({ clientAs }) => clientAs("davit/0.3.0")(OLD_COPIES, { ref })],
   ["a request for the node", false, ({ client }) => client.removeNode("n2", { volumes: true, force: true }, () => {})],
 ];
 
@@ -118,10 +106,9 @@ test("no client brings back replaced data alone while its services run, and the 
     await expect(
       clientAs("davit dashboard")("POST /v1/volumes/{ref}/use", { ref: REPLACED, dryRun, body: { node: "n2" } }),
     ).rejects.toMatchObject({ code: "conflict", hint: `run ${command}` });
-  for (const cli of [new Harness({ client }), new Harness({ client: olderCoordinator(database) })]) {
-    await cli.run("volume", "use", REPLACED, "--detach");
-    expect(cli.stderr).toContain(command);
-  }
+  const cli = new Harness({ client });
+  await cli.run("volume", "use", REPLACED, "--detach");
+  expect(cli.stderr).toContain(command);
   expect(recoveryAdvice(await client("GET /v1/volumes/{ref}", { ref }), () => 0)).toContain(command);
 });
 

@@ -98,11 +98,8 @@ describe("the order", () => {
     expect(gap()).toBeUndefined();
   });
 
-  test("an image's volume makes the old task stop first, and so does an agent that could not report one", async () => {
+  test("an image's volume makes the old task stop first", async () => {
     expect(await (await deployed(ROUTE, "stateful")).deploy("v2")).toContain("it writes to its image's volume /data");
-    const { model, deploy } = await deployed(ROUTE);
-    model.useOldAgent(N1, 8);
-    expect(await deploy("v2")).toContain("too old to report its data");
   });
 
   test("a service with a sidecar stops first", async () => {

@@ -209,28 +209,6 @@ test("the history names the person, and compares a version with the one that it 
   expect((await davit("rollout history web")).said).toMatch(/ 3 .* zoë@.*\n +2 .* local user/);
 });
 
-test("an older coordinator gets no fields that it would reject", async () => {
-  const { davit, socketPath } = await localProject(`${IN_REGISTRY}, worker: {build: .}`);
-  let sent = "";
-  using older = Bun.serve({
-    hostname: "127.0.0.1",
-    port: 0,
-    fetch: async (request) => {
-      const { url, method, headers } = request;
-      const body = method === "GET" ? null : Buffer.from(await request.bytes());
-      sent += String(body);
-      headers.delete("transfer-encoding");
-      const response = await fetch(url, { method, headers, body, unix: socketPath });
-      return url.endsWith("/version")
-        ? Response.json({ ...((await response.json()) as object), protocol: 9 })
-        : response;
-    },
-  });
-  const client = createClient({ kind: "url", url: older.url.origin, token: "any" });
-  expect((await davit("deploy -d --build", { client })).code).toBe(0);
-  expect([...new Set(sent.match(/"(project|inputs|build)"/g))]).toEqual(['"project"']);
-});
-
 test.each(PLACES)("a confined token can build for %s", async (_, services) => {
   const { davit, write, client: admin, url } = await localProject(`${services}, worker: {build: .}`);
   const { token } = await admin("POST /v1/tokens", {

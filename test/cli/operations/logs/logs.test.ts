@@ -1,5 +1,5 @@
 // Tests the logs commands from the command line to the nodes' archives: earlier attempts, removed services, filters,
-// nodes that are down, and agents of 0.2.0.
+// and nodes that are down.
 
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -204,18 +204,6 @@ describe("nodes that cannot search", () => {
     expect(stderr).toBe("davit: warning: logs of n2 are missing: the node is down\n");
     expect(stdout).toContain("FATAL cause-1");
     expect((await davit("logs gone")).stderr).toContain("its logs may be on a node that is down: n2");
-  });
-
-  test("`davit logs` warns about a node with a 0.2.0 agent, and the coordinator filters that node's log lines", async () => {
-    const { davit, backend } = await cluster();
-    backend.nodeLogs.delete("n1");
-    const lines = ["stop 1", "other", "stop 2", "other", "stop 3"].map(
-      (text, index) => ({ stream: "stdout", at: timeOf(10 + index), text }) as const,
-    );
-    backend.logsOf = (_id, query) => ({ lines: lines.slice(-Number(query.get("tail") ?? Infinity)) });
-    const { stdout, stderr } = await davit(`logs --grep ^stop --until ${timeOf(14)} --tail 1 --no-log-prefix`);
-    expect(stdout).toBe("stop v1\nstop 2\n");
-    expect(stderr).toMatch(/^davit: warning: logs of removed containers on n1 are missing: its agent is too old/);
   });
 });
 

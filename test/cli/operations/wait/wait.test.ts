@@ -1,7 +1,7 @@
 // Tests commands that wait for a change, and how the wait ends: by convergence, a timeout, Ctrl-C or a lost connection.
 
 import { describe, expect, test } from "vitest";
-import { createClient, listIfSupported } from "#client/client.ts";
+import { createClient } from "#client/client.ts";
 import type { CallRoute, DavitClient } from "#client/types.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { recordDataDeleted } from "#core/commands/volumes/volume-deletions.ts";
@@ -201,7 +201,7 @@ describe("waiting for a change", () => {
     await until(() => cli.hasProgress);
     backend.run(30_000);
     await until(() => cli.stderr.includes("✓ shop_web  removed"));
-    expect((await listIfSupported(client("GET /v1/volume-deletions")))[0]?.nodes).toHaveLength(2);
+    expect((await client("GET /v1/volume-deletions"))[0]?.nodes).toHaveLength(2);
     await backend.mutate(recordDataDeleted("shop_data", up, true));
     expect(await done).toBe(0);
     expect(cli.stderr).toMatch(

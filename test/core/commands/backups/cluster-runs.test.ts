@@ -13,7 +13,6 @@ import {
 } from "#core/commands/backups/cluster-run-results.ts";
 import { requestBackup } from "#core/commands/backups/cluster-settings.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { FIRST_PROTOCOL } from "#core/model/features.ts";
 import { BackedUpCluster, composeStack, on, REPOSITORY } from "#test/fakes/backed-up-cluster.ts";
 
 const DAY_MS = 86_400_000;
@@ -35,7 +34,7 @@ function newRun(cluster: BackedUpCluster): { readonly id: string; readonly repos
 describe("a stack's turn", () => {
   test("waits for a silent node for a limited time, and fails at once if the node is lost, too old or removed", () => {
     const cluster = shop();
-    cluster.useOldAgent(N1, FIRST_PROTOCOL.clusterBackups - 1);
+    cluster.useOldAgent(N1);
     expect(planOf(cluster)).toEqual({ kind: "fail", reason: "the agent of n1 is too old: run davit upgrade" });
     cluster.presence.delete(N1);
     expect([planOf(cluster).kind, planOf(cluster, false).kind]).toEqual(["wait", "fail"]);

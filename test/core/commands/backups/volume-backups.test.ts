@@ -258,16 +258,16 @@ test("backup hooks that name no service run only in the stack that configured th
   expect(backupHooksOf(shop.world.state, volume).services).toEqual(["shop_db"]);
 });
 
-test("on a node with a davit 0.2.0 agent, a volume backup proceeds, but a volume restore asks the user to upgrade", () => {
+test("on a node with an outdated agent, a volume backup and a restore ask the user to upgrade", () => {
   const shop = new ShopWithBackups({ schedule: HOURLY });
   const { nodeStatus } = shop.world.state;
-  for (const [id, status] of nodeStatus) nodeStatus.set(id, { ...status, protocol: 4 });
+  for (const [id, status] of nodeStatus) nodeStatus.set(id, { ...status, protocol: 10 });
   shop.startDue(HOUR_MS);
   const { run = expect.fail("no backup is due") } = shop.record;
-  expect(shop.stage).toBe("backup");
-  expect(backupReadiness(shop.world.world(), shop.record, { ...run, kind: "restore" })).toMatchObject({
-    reason: expect.stringContaining("davit upgrade"),
-  });
+  for (const kind of ["backup", "restore"] as const)
+    expect(backupReadiness(shop.world.world(), shop.record, { ...run, kind })).toMatchObject({
+      reason: expect.stringContaining("davit upgrade"),
+    });
 });
 
 /** Gives the other node a copy of the data. With `isCurrent`, that copy supersedes the data on the first node. */

@@ -6,7 +6,6 @@ import { shouldResolveTag } from "#core/commands/images/image-digests.ts";
 import { serviceRule } from "#core/grants/spec-rules.ts";
 import { StackScope } from "#core/grants/stack-scope.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
-import { findUnsupportedFeature } from "#core/protocol/agent-features.ts";
 import { load, problems, services } from "#test/compose/harness.ts";
 import { initialState } from "#test/fakes/world-model.ts";
 
@@ -83,9 +82,7 @@ test("a confined token needs the grant program for x-davit.program, and also pri
   expect(grantsOf({ privileged: true })).toEqual(["program", "privileged"]);
 });
 
-test("a program is not given to an older agent, and no registry is asked for its image", () => {
+test("no registry is asked for the image of a program", () => {
   const { spec } = loadProgram({});
-  expect(findUnsupportedFeature({ protocol: 7 }, spec.template)).toBe("programs");
-  expect(findUnsupportedFeature({ protocol: 8 }, spec.template)).toBeUndefined();
   expect(shouldResolveTag(spec)).toBe(false);
 });

@@ -9,13 +9,11 @@ import { FUNCTION_IMAGE } from "#core/model/functions/function.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
-import { template, WorldModel } from "#test/fakes/world-model.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
-function cluster(protocolOfSecond = 4) {
+function cluster() {
   const world = new WorldModel();
   const [n1, n2] = [world.node("n1"), world.node("n2")];
-  world.useOldAgent(n1, 4);
-  world.useOldAgent(n2, protocolOfSecond);
   /** Reports the function runtime of a node and returns the resulting events. */
   const report = (id: NodeId, functionRuntime: string): readonly string[] => {
     const status = world.state.nodeStatus.get(id);
@@ -40,9 +38,10 @@ function cluster(protocolOfSecond = 4) {
   return { world, n1, n2, report, tasks };
 }
 
-test("an agent that does not support functions gets no function tasks", () => {
-  const { n1, tasks } = cluster(3);
-  expect(tasks().map(({ nodeId }) => nodeId)).toEqual([n1, n1]);
+test("no function is restarted while a node with an outdated agent would get no replacement", () => {
+  const { world, n1, n2, report } = cluster();
+  world.useOldAgent(n2);
+  expect([...report(n1, "other"), ...report(n2, "other")]).toEqual([]);
 });
 
 test("once every node has a new version of the function runtime, each function is restarted exactly once and other services are not", () => {
@@ -72,17 +71,4 @@ test("switching to a new function runtime does not resume a function's paused up
   world.run(12_000);
   report(n1, "new");
   expect(report(n2, "new")).toEqual(["service.not_restarted shop_api"]);
-});
-
-test.each([
-  [9, "service.not_restarted notes"],
-  [10, "service.restarted notes"],
-])("a function with data gets another runtime only if the agents can hold its requests: %i", (protocol, event) => {
-  const { world, n1, n2, report } = cluster(protocol);
-  world.useOldAgent(n1, 10);
-  world.volume("data");
-  world.deploy("notes", { kind: "replicated", replicas: 1 }, template({ image: FUNCTION_IMAGE, volume: "data" }));
-  world.run(12_000);
-  report(n1, "other");
-  expect(report(n2, "other")).toEqual(["service.restarted shop_api", event]);
 });

@@ -395,9 +395,9 @@ test.each([
   },
 );
 
-test("a deployment of some services warns of unprotected data and older agents, as that of all does", () => {
+test("a deployment of some services warns of unprotected data, as that of all does", () => {
   const world = new WorldModel();
-  world.useOldAgent(world.node("n1"));
+  world.node("n1");
   const ingress = [{ host: "a.test", path: "/", port: 80, tls: "off", compress: true }] as const;
   const plain = stackOf("shop", [{ ...serviceOf("shop", "db", { volume: "shop_data" }), ingress }]);
   const backup = { repository: "n9:/srv", password: "key" };
@@ -405,6 +405,6 @@ test("a deployment of some services warns of unprotected data and older agents, 
   const [whole, part] = [deployStack, deployPartOfStack].map(
     (deploy) => deploy(stack)(world.state, commandContext(1_000)).result.warnings,
   );
-  expect(part?.join()).toMatch(/gets no second copy.*without redirect_from.*there is no node n9/);
+  expect(part?.join()).toMatch(/gets no second copy.*there is no node n9/);
   expect(part).toEqual(whole);
 });

@@ -92,16 +92,6 @@ describe("stack removal with volumes", () => {
     expect([shop.world.state.volumeDeletion.size, shop.world.state.removedNode.size]).toEqual([0, 0]);
   });
 
-  test("volume data stays on a node whose agent is too old to delete it, and the user gets a warning", () => {
-    const shop = new Shop();
-    const status = shop.world.state.nodeStatus.get(shop.dataNode) ?? expect.fail("no status");
-    shop.world.state.nodeStatus.set(shop.dataNode, { ...status, protocol: 1 });
-    expect(shop.run(REMOVE).warnings).toEqual([
-      `volume data: its data stays on ${shop.dataNode}, whose agent is too old to delete it: on that host, run docker volume rm data`,
-    ]);
-    expect(copiesOf(shop)).toEqual([{ nodeId: shop.other }]);
-  });
-
   test("the data of an external volume is kept when its stack is removed with volumes", () => {
     const shop = new Shop();
     const volume = { name: "theirs", stack: "shop", driver: "local", driverOpts: {}, labels: {}, external: true };
@@ -158,15 +148,6 @@ describe("stale volume data", () => {
     shop.settle();
     expect(hindrance()).toBeUndefined();
     expect(shop.place).toBe(shop.other);
-  });
-
-  test("deleting a volume's outdated data from a node fails with a clear message if the node's agent is too old", () => {
-    const shop = new Shop();
-    shop.world.lose(shop.dataNode);
-    shop.forget(shop.other);
-    const status = shop.world.state.nodeStatus.get(shop.dataNode);
-    if (status !== undefined) shop.world.state.nodeStatus.set(shop.dataNode, { ...status, protocol: 1 });
-    expect(() => shop.run(removeStaleData("data"))).toThrow(`the agent is too old to delete data on ${shop.dataNode}`);
   });
 });
 

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
-import { three, versions } from "./rollout-fixtures.ts";
+import { NEVER_TWICE, three, versions } from "./rollout-fixtures.ts";
 
 const N3 = asId<"node">("n3");
 const ONE_PER_NODE = { constraints: [], spreadOver: [], maxPerNode: 1, platforms: [] } as const;
@@ -17,8 +17,8 @@ function threeMembers(): WorldModel {
   return world;
 }
 
-function startUpdate(world: WorldModel, parallelism = 1): void {
-  world.deploy("web", three, template({ image: "web:v2", placement: ONE_PER_NODE }), {
+function startUpdate(world: WorldModel, parallelism = 1, lease = {}): void {
+  world.deploy("web", three, template({ image: "web:v2", placement: ONE_PER_NODE, ...lease }), {
     order: "stop-first",
     parallelism,
   });
@@ -47,11 +47,13 @@ test("an update stops no task while the host of another one is silent, and conti
   expect(world.plan()).toEqual([]);
 });
 
-describe.each(["prepared", "not placed"])("with a replacement that is %s", (kind) => {
+describe.each([
+  ["prepared", {}],
+  ["not placed", NEVER_TWICE],
+])("with a replacement that is %s", (_, lease) => {
   test("a task that has only left the routes returns to them when another one's host is lost", () => {
     const world = withUnconfirmedRoutes();
-    if (kind === "not placed") world.useOldAgent(asId("n1"));
-    startUpdate(world);
+    startUpdate(world, 1, lease);
     expect(servingOldSlots(world)).toEqual([2, 3]);
     world.lose(N3);
     world.run(30_000);

@@ -245,17 +245,6 @@ describe("stop-first updates", () => {
     });
     expect(versions(world)).toEqual([2]);
   });
-
-  test("a stop-first update does not create the new container in advance on a node with an old agent, which would run both tasks at once", () => {
-    const world = oneOnOneNode();
-    world.useOldAgent(asId("n1"));
-    update(world, one);
-    world.run(12_000, () => {
-      expect(prepared(world)).toEqual([]);
-      expect(world.running("web").length).toBeLessThanOrEqual(1);
-    });
-    expect(versions(world)).toEqual([2]);
-  });
 });
 
 describe("the last serving task", () => {

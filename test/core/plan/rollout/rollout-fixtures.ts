@@ -28,3 +28,6 @@ export function versions(world: WorldModel): readonly number[] {
     .map((task) => task.specVersion)
     .sort();
 }
+
+/** Such a task is not prepared: it gets no node until the task that it replaces has stopped. */
+export const NEVER_TWICE = { onLeaseLost: "stop", leaseMs: 30_000 } as const;

@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
-import { ON_SSD, one, running, versions } from "./rollout-fixtures.ts";
+import { NEVER_TWICE, ON_SSD, one, running, versions } from "./rollout-fixtures.ts";
 
 describe("a stop-first update whose new task fits on no node", () => {
   /** Returns a cluster with a service whose new task fits on no node. */
@@ -77,13 +77,13 @@ describe("updates of a task that writes to a volume", () => {
 
   test("reverting an update while the old task is still stopping starts no second writer on the volume", () => {
     const world = new WorldModel();
-    world.useOldAgent(world.node("n1"));
+    world.node("n1");
     world.volume("data");
-    world.deploy("store", one, template({ image: "store:v1", volume: "data" }));
+    world.deploy("store", one, template({ image: "store:v1", volume: "data", ...NEVER_TWICE }));
     world.run(12_000);
-    world.deploy("store", one, template({ image: "store:v2", volume: "data" }));
+    world.deploy("store", one, template({ image: "store:v2", volume: "data", ...NEVER_TWICE }));
     world.planUntilIdle();
-    world.deploy("store", one, template({ image: "store:v1", volume: "data" }));
+    world.deploy("store", one, template({ image: "store:v1", volume: "data", ...NEVER_TWICE }));
     world.planUntilIdle();
     const [next] = world.live("store");
     expect(next).toMatchObject({ specVersion: 3, waitReason: "the old store.1 on n1 stops first", waitsFor: "task" });
@@ -95,11 +95,11 @@ describe("updates of a task that writes to a volume", () => {
 
   test("the scheduler adds the missing waitsFor field to a task record from an older release", () => {
     const world = new WorldModel();
-    world.useOldAgent(world.node("n1"));
+    world.node("n1");
     world.volume("data");
-    world.deploy("store", one, template({ image: "store:v1", volume: "data" }));
+    world.deploy("store", one, template({ image: "store:v1", volume: "data", ...NEVER_TWICE }));
     world.run(12_000);
-    world.deploy("store", one, template({ image: "store:v2", volume: "data" }));
+    world.deploy("store", one, template({ image: "store:v2", volume: "data", ...NEVER_TWICE }));
     world.planUntilIdle();
     const next =
       world.live("store").find(({ specVersion }) => specVersion === 2) ?? expect.fail("there is no new task");
@@ -112,16 +112,16 @@ describe("updates of a task that writes to a volume", () => {
 
   test("when an update supersedes another whose task was never placed, the newest task still waits for the original task to stop writing to their volume", () => {
     const world = new WorldModel();
-    world.useOldAgent(world.node("n1"));
+    world.node("n1");
     world.volume("data");
-    world.deploy("store", one, template({ image: "store:v1", volume: "data" }));
+    world.deploy("store", one, template({ image: "store:v1", volume: "data", ...NEVER_TWICE }));
     world.planUntilIdle();
     const [first] = world.live("store");
     world.nowMs += 1_000;
-    world.deploy("store", one, template({ image: "store:v2", volume: "data", placement: ON_SSD }));
+    world.deploy("store", one, template({ image: "store:v2", volume: "data", ...NEVER_TWICE, placement: ON_SSD }));
     world.planUntilIdle();
     expect(world.live("store").map(({ nodeId }) => nodeId)).toEqual([first?.nodeId, undefined]);
-    world.deploy("store", one, template({ image: "store:v3", volume: "data" }));
+    world.deploy("store", one, template({ image: "store:v3", volume: "data", ...NEVER_TWICE }));
     world.planUntilIdle();
     const next = world.live("store").find(({ specVersion }) => specVersion === 3);
     expect(next).toMatchObject({ replaces: first?.id, waitReason: "the old store.1 on n1 stops first" });

@@ -4,7 +4,6 @@ import type { IngressFiles } from "./ingress-files.ts";
 import { isTurnedOff, type PortClaim } from "./port-claim.ts";
 import type { ProxyUnit } from "./proxy-unit.ts";
 
-/** The unit has a file of its own, because agents of davit 0.5.0 show the whole first file as the reason. */
 const FILES = { reason: "ingress-port-claim", unit: "ingress-port-claim-unit" } as const;
 
 /** Returns undefined also if the program has been turned off for good. */

@@ -290,7 +290,7 @@ export class MeshController implements NetworkController {
         timeoutMs: UNIT_TIMEOUT_MS,
       });
     }
-    // Agents up to 0.2.0 wrote these files.
+    // An outdated agent may have left these files.
     for (const name of ["setup", "wireguard.conf"]) await rm(`${directory}/${name}`, { force: true });
     const linkExists = state.wireguardLink !== undefined;
     const needsSync = !linkExists || isNewConfig || wireguardDiffersFromPlan(wireguard, publicKey, state.wireguard);

@@ -1,11 +1,11 @@
 // Evaluates the health of a running container, and decides whether the agent must probe it. ports.ts adds
 // what depends on its listening sockets. Has no side effects.
 
+import { PROBES } from "#contract/base/constants.ts";
 import { sortedPorts } from "#core/facts/services/served-ports.ts";
 import { localDataOf } from "#core/facts/volumes/local-data.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
-import { firstProtocolWithProbe } from "#core/protocol/agent-features.ts";
 import { addressOf } from "../base/shared-network.ts";
 import type { ReadinessInput, ProbeTarget, ObservedContainer, TaskRun } from "../base/types.ts";
 import { hasFailedUndisturbed, imageCheckToRun } from "./image-check.ts";
@@ -185,5 +185,5 @@ export function hasCheck(assignment: TaskAssignment, { engineHealth }: ObservedC
  */
 function isProbedByAgent({ health }: TaskAssignment): boolean {
   const { kind } = health.probe;
-  return kind !== "image" && kind !== "none" && firstProtocolWithProbe(kind) !== undefined;
+  return kind !== "image" && kind !== "none" && Object.hasOwn(PROBES, kind);
 }

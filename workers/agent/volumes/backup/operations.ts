@@ -24,7 +24,6 @@ import { readSnapshotFiles } from "./snapshot-files.ts";
 import {
   addPassword,
   forget,
-  forgetSnapshots,
   initRepository,
   listExpiredSnapshots,
   listSnapshots,
@@ -74,7 +73,6 @@ export function createBackupOperations(run = runCaptured, isAtReserve = isDiskAt
     confirmSnapshot: resticOperation(confirmSnapshot),
     recordConfirmedSnapshot: resticOperation(recordConfirmedSnapshot),
     markSnapshotIncomplete: resticOperation((restic, { snapshot }) => markIncomplete(restic, snapshot).then(noResult)),
-    forgetSnapshots: resticOperation((restic, { keep }) => forgetSnapshots(restic, keep).then(noResult)),
     listExpiredSnapshots: resticOperation((restic, { keep }) => listExpiredSnapshots(restic, keep)),
     removeSnapshots: resticOperation((restic, { snapshots }) => forget(restic, snapshots).then(noResult)),
     readSnapshotFiles: resticOperation((restic, input) => readSnapshotFiles(restic, input, restic.host.output)),

@@ -65,10 +65,6 @@ export async function markIncomplete(restic: Restic, snapshot: string): Promise<
   await restic.runOrThrow(["tag", "--add", INCOMPLETE_TAG, snapshot]);
 }
 
-export async function forgetSnapshots(restic: Restic, retention: Retention): Promise<void> {
-  await forget(restic, policyArgs(restic, retention));
-}
-
 export async function listExpiredSnapshots(restic: Restic, retention: Retention): Promise<readonly Snapshot[]> {
   const stdout = await restic.runOrThrow(["forget", "--dry-run", "--json", ...policyArgs(restic, retention)]);
   return parseExpiredSnapshots(stdout, Date.parse);

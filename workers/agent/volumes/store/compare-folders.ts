@@ -65,7 +65,7 @@ export async function breakHardLinksBetween(previousPath: string, nextPath: stri
   await runProgramOrThrow(errorPrefix, ["sync", "--file-system", previousPath]);
 }
 
-/** Copies that davit 0.2.0 made may have modification times in whole seconds, so fractions are ignored. */
+/** Old copies may have modification times in whole seconds, so fractions are ignored. */
 function mtimeSecondsOf({ mtimeMs }: Stats): number {
   return Math.floor(mtimeMs / 1_000);
 }

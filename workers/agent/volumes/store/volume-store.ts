@@ -209,7 +209,7 @@ export class VolumeStore {
       if (hadHistory && isOtherEmptyFolder(data)) throw emptiedError(request.volume);
       if (request.assignment.role === "primary") await this.#checkMount(volume, hadHistory);
       const assigned = historyWithRole(data.history, request, this.#input.newId());
-      // davit 0.2.0 saves no time of the last use, and a power failure leaves an earlier one. The files show the truth.
+      // Old data has no time of the last use, and a power failure leaves an earlier one. The files show the truth.
       const isSupersededNow = assigned.role === "stale" && (data.history?.role ?? "primary") === "primary";
       const history = isSupersededNow
         ? { ...assigned, usedAtMs: Math.max(assigned.usedAtMs ?? 0, await this.#lastChangeMs(volume, data)) }
