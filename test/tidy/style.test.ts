@@ -49,6 +49,8 @@ describe("style", () => {
       ["a search for a volume's name", "[...state.volume.values()].find((one) => one.name === name);\n"],
       ["another way to read the cluster record", "const [cluster] = state.cluster.values();\n"],
     ].map(([what = "", text = ""]) => [what, "src/api/planted.ts", HEADER + text]),
+    ["a release in a comment", "src/api/planted.ts", `${HEADER}/** Agents before 0.6.0 omit it. */\n`],
+    ["a release after code", "workers/agent/planted.ts", `${HEADER}const a = 1; // as in davit 0.2.0.\n`],
     ["an enum", "src/api/planted.ts", `${HEADER}export enum Kind {}\n`],
     ["any in a signature", "src/api/planted.ts", `${HEADER}export function f(x: any): void {}\n`],
     ["a default export", "src/api/planted.ts", `${HEADER}export default 1;\n`],

@@ -16,6 +16,9 @@ const NOT_SIMULATED =
 const UNSIMULATED =
   /\b(Date\.now|Math\.random|performance\.now|setTimeout|setInterval|setImmediate|crypto\.subtle|randomBytes|randomUUID)\b|new Date\(\)/;
 
+/** The readers of what every release has stored: the database, restic's passwords, files on hosts, and host names. */
+const READS_STORED_DATA = /^workers\/store\/|\/(restic-secrets|history-files|sent-files\/journal|kept-hostnames)\.ts$/;
+
 type Rule = {
   readonly name: string;
   readonly on: (path: string) => boolean;
@@ -78,8 +81,7 @@ const WRITES_RELEASED_JSON =
 const SHELL_SYNTAX =
   /^\s*(set -[eu]|export [A-Z_]+=|(fi|done|esac)$)|; (then|do)\b|[12]?> ?\/dev\/null|>&2|\|\| (exit|true)\b|"\$[1-9@]"|\$\([a-z]+ /m;
 /** Volume and restic code, whose scripts have not been moved to files. */
-const HAS_INLINE_SHELL =
-  /^src\/(ssh\/host-data\/host-volumes|coordinator\/volumes\/(clients\/restic-client|legacy))|\/legacy[^/]*\//;
+const HAS_INLINE_SHELL = /^src\/(ssh\/host-data\/host-volumes|coordinator\/volumes\/clients\/restic-client)/;
 
 /** Returns the first line of a multi-line string that contains shell. Commands in systemd units do not count. */
 function findInlineShell(text: string): string | undefined {
@@ -199,6 +201,12 @@ export const RULES: readonly Rule[] = [
     /const \[\w+\] = [\w.#()]+\.cluster\.values\(\)/,
     // world.ts depends on the types of this file, which therefore cannot import it.
     sourceExcept("src/core/model/services/named-config.ts"),
+  ),
+  never(
+    "names no release in a comment, unless it reads stored data",
+    /(^\s*\/?\*|(^|\s)\/\/ ).*(?<![\d.])0\.[1-9]\d*\.\d+(?![\d/]|\.\d)/,
+    (path) => /^(src|workers)\/.*\.tsx?$/.test(path) && !READS_STORED_DATA.test(path),
+    true,
   ),
   never("is pure in core", IMPURE, (path) => path.startsWith("src/core/")),
   never(
