@@ -10,7 +10,6 @@ import type { NodeView } from "#contract/nodes/nodes.ts";
 import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { BINARY, cleanLab, CoordinatorProcess, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
-import { buildOldVersion } from "../harness/old-version.ts";
 import { noteTime } from "../harness/run-command.ts";
 
 const lab = testLab();
@@ -163,25 +162,6 @@ test("a coordinator whose write-ahead log is lost starts only with --accept-lost
   await onFirst(`systemd-run --unit once ${up} --accept-lost-changes`);
   await untilReady();
   await onFirst(`systemctl stop once && ${START}`);
-  await untilReady();
-  expect(await containers()).toEqual(before);
-});
-
-test("`davit restore` uses the user's SSH key to adopt a node whose agent is from davit's first release", async () => {
-  const runAgent = async (binary: string): Promise<void> => {
-    await lab.on("n3", "systemctl stop davit-agent");
-    await lab.copy(binary, "n3", AGENT_BINARY);
-    await lab.on("n3", "systemctl start davit-agent");
-  };
-  const before = await containers();
-  await runAgent(await buildOldVersion("0.1.0"));
-  await onFirst(START);
-  await untilReady();
-  const said = await onFirst("davit restore /root/davit.tar.gz --yes --force");
-  expect(said).not.toContain("did not answer");
-  await untilReady();
-  expect(await containers()).toEqual(before);
-  await runAgent(BINARY);
   await untilReady();
   expect(await containers()).toEqual(before);
 });

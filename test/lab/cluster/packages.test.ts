@@ -12,7 +12,7 @@ import { debianPackage } from "../../../scripts/package/debian.ts";
 import { npmPackage } from "../../../scripts/package/npm.ts";
 import { BINARY, cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
-import { buildOldVersion } from "../harness/old-version.ts";
+import { LAST_RELEASE, buildOldVersion } from "../harness/old-version.ts";
 import { runOrThrow } from "../harness/run-command.ts";
 
 /** The coordinator hosts: a bare Debian 13 and a bare Debian 12. */
@@ -70,9 +70,9 @@ function containers(host: string): Promise<string> {
 }
 
 test("the Debian package installs a working coordinator, supports upgrade and downgrade in place, and keeps the data when it is purged", async () => {
-  await bringPackage("0.1.0-1", readFileSync(await buildOldVersion("0.1.0")));
-  await bringPackage("0.3.0-1", current);
-  await install("0.1.0-1");
+  await bringPackage("0.6.0-1", readFileSync(await buildOldVersion(LAST_RELEASE)));
+  await bringPackage("0.7.0-1", current);
+  await install("0.6.0-1");
   await waitUntil(
     "the coordinator answers",
     60_000,
@@ -84,18 +84,18 @@ test("the Debian package installs a working coordinator, supports upgrade and do
   const before = await containers("n1");
   expect(before.split("\n")).toHaveLength(2);
 
-  expect(await install("0.3.0-1")).toContain("davit upgrade");
+  expect(await install("0.7.0-1")).toContain("davit upgrade");
   await untilNodeIsReady();
   expect(await lab.on(HOME, "davit upgrade --yes")).toContain("all nodes run this version");
   expect(await lab.on(HOME, "davit upgrade --back --yes")).toContain("apt");
-  await install("0.1.0-1");
+  await install("0.6.0-1");
   await untilNodeIsReady();
 
   await lab.on(HOME, "apt-get purge -y davit");
   expect(
     await lab.on(HOME, `ls ${DATA}; ls /usr/lib/davit /etc/default/davit; systemctl is-active davit`).catch(String),
   ).toMatch(/davit\.db.*inactive/s);
-  await install("0.3.0-1");
+  await install("0.7.0-1");
   expect(await lab.on(HOME, "davit node ls"), "the first command finds the coordinator").toContain("n1");
   await untilNodeIsReady();
   const tasks = JSON.parse(await lab.on(HOME, "davit stack ps shop --json")) as readonly TaskView[];
@@ -118,7 +118,7 @@ test("the Debian package takes over a coordinator set up by davit install, and k
   };
   const cluster = await clusterOf();
   expect(cluster).toHaveLength(25);
-  await install("0.3.0-1", OTHER);
+  await install("0.7.0-1", OTHER);
   expect(await lab.on(OTHER, "command -v davit; systemctl show -p FragmentPath,ExecStart davit")).toMatch(
     /^\/usr\/bin\/davit\n.*\/usr\/lib\/davit\/davit up.*=(\/usr)?\/lib\/systemd\/system\/davit.service/s,
   );

@@ -7,6 +7,7 @@ import type { VersionView } from "#contract/cluster/system.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import { BINARY, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
+import { buildOldVersion, LAST_RELEASE } from "./old-version.ts";
 import { type CommandOptions, type CommandResult, runCommand } from "./run-command.ts";
 
 export const NODES = ["n1", "n2"] as const;
@@ -80,4 +81,9 @@ export async function containers(nodes: readonly string[] = NODES, namePattern =
   const script = `docker ps -q --no-trunc --filter label=davit.cluster --filter 'name=${namePattern}' | xargs docker inspect -f '{{.Id}} {{.State.StartedAt}} {{.RestartCount}}' | sort`;
   const lists = await Promise.all(nodes.map((node) => lab.on(node, script)));
   return lists.flatMap((list) => list.split("\n"));
+}
+
+/** Upgrades a cluster from before the last release: first to that release, then to this version. */
+export async function upgradeInSteps(): Promise<void> {
+  for (const binary of [await buildOldVersion(LAST_RELEASE), BINARY]) await must(binary, ["upgrade", "--yes"]);
 }

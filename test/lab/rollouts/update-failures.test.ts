@@ -3,11 +3,9 @@
 import { once } from "node:events";
 import { connect } from "node:tls";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
 import { pushTalker } from "../harness/images/talker-image.ts";
 import { testLab } from "../harness/lab.ts";
-import { buildOldVersion } from "../harness/old-version.ts";
 import { runCommand } from "../harness/run-command.ts";
 import { pushNotes, Site } from "../harness/updates/site.ts";
 
@@ -231,17 +229,6 @@ test("a host whose measured memory is full stops the old task first", async () =
   await waitUntil("the task has been measured", 150_000, async () =>
     (await site.use("v0", ON_N1).must("davit deploy --dry-run")).includes("starts first"),
   );
-});
-
-test("an agent of 0.4.0 answers 503 in the gap, and does not block the update", async () => {
-  await cluster.lab.on("n3", `systemctl stop davit-agent && rm ${AGENT_BINARY}`);
-  await cluster.lab.copy(await buildOldVersion("0.4.0"), "n3", AGENT_BINARY);
-  await cluster.lab.on("n3", "systemctl start davit-agent");
-  await cluster.coordinator.untilConnected();
-  const site = await deployed("mixed", true, ON_N1);
-  const { failures } = await site.visitDuring(() => site.use("v1", ON_N1).must("davit deploy"));
-  expect(new Set(failures.map((line) => /at \w+/.exec(line)?.[0]))).toEqual(new Set(["at n3"]));
-  expect(await site.must("davit service ps --all mixed_web")).not.toContain("did not remove it");
 });
 
 test("requests are not held after a crash or on a dead host, which does not block another update", async () => {

@@ -6,7 +6,7 @@ import type { ServiceDetailView } from "#contract/services/services.ts";
 import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
-import { buildOldVersion } from "../harness/old-version.ts";
+import { LAST_RELEASE, buildOldVersion } from "../harness/old-version.ts";
 import { type PairCluster, startPairCluster } from "../harness/pair-cluster.ts";
 import { runOrThrow } from "../harness/run-command.ts";
 import { deployShop, runFault } from "./fault.ts";
@@ -33,16 +33,13 @@ test("davit standby add refuses a host with another cluster, and replaces an emp
   expect(await cluster.coordinator.must(["standby", "add", "n2"])).toContain("both have every change");
 });
 
-test.each(["0.1.0", "0.2.0"] as const)(
-  "the client of %s works through the standby's socket and port",
-  async (version) => {
-    const old = cluster.member("n2", await buildOldVersion(version));
-    await old.must(["service", "scale", "shop_web=4"]);
-    const env = { DAVIT_HOST: cluster.urlOf("n2"), DAVIT_TOKEN: cluster.token };
-    await old.must(["service", "scale", "shop_web=3"], { env });
-    expect(await old.must(["service", "ls"], { env })).toMatch(/shop_web.*3\/3/);
-  },
-);
+test("the client of the last release works through the standby's socket and port", async () => {
+  const old = cluster.member("n2", await buildOldVersion(LAST_RELEASE));
+  await old.must(["service", "scale", "shop_web=4"]);
+  const env = { DAVIT_HOST: cluster.urlOf("n2"), DAVIT_TOKEN: cluster.token };
+  await old.must(["service", "scale", "shop_web=3"], { env });
+  expect(await old.must(["service", "ls"], { env })).toMatch(/shop_web.*3\/3/);
+});
 
 test("with two machines, the cluster continues without user action when the standby is lost or the primary's host shuts down", async () => {
   await runFault(cluster, {
@@ -95,7 +92,7 @@ test("with two machines, the standby waits for `davit takeover`, loses no data, 
 test("a primary or standby refuses a downgrade and a restore from its current data, and a restore from a backup removes the standby", async () => {
   const { primary, standby } = await cluster.untilSettled();
   await lab.on(primary, "davit backup /root/backup.tar.gz");
-  await lab.copy(await buildOldVersion("0.2.0"), primary, "/usr/local/bin/davit.previous");
+  await lab.copy(await buildOldVersion(LAST_RELEASE), primary, "/usr/local/bin/davit.previous");
   expect((await lab.shell(primary, "davit upgrade --back --yes")).stderr).toContain(`davit standby rm ${standby}`);
   for (const host of [primary, standby])
     expect((await lab.shell(host, "davit restore --force --yes")).stderr).toContain("davit standby rm");

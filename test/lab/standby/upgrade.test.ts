@@ -9,7 +9,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { BINARY, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
-import { buildOldVersion } from "../harness/old-version.ts";
+import { LAST_RELEASE, buildOldVersion } from "../harness/old-version.ts";
 import { MEMBERS, type PairCluster, startPairCluster } from "../harness/pair-cluster.ts";
 import { runsOneFile } from "../harness/running-binary.ts";
 import { buildsInUse, makeBuild } from "./builds.ts";
@@ -54,8 +54,8 @@ function start(binary: string, argv: readonly string[], env: Readonly<Record<str
   return running;
 }
 
-test("a davit 0.2.0 client can read and write through both the primary and the standby coordinator", async () => {
-  const binary = await buildOldVersion("0.2.0");
+test("a client of the last release can read and write through both the primary and the standby coordinator", async () => {
+  const binary = await buildOldVersion(LAST_RELEASE);
   for (const host of MEMBERS) {
     const old = cluster.member(host, binary);
     await old.must(["service", "scale", "shop_web=4"], { env: overSsh(host) });

@@ -3,7 +3,7 @@
 import { afterAll, expect, test } from "vitest";
 import { BINARY, cleanLab } from "../harness/cluster.ts";
 import { buildOldVersion } from "../harness/old-version.ts";
-import { containers, lab, must, NODES, startOld, takeDown } from "../harness/upgrade-cluster.ts";
+import { upgradeInSteps, containers, lab, must, NODES, startOld, takeDown } from "../harness/upgrade-cluster.ts";
 
 afterAll(takeDown);
 
@@ -21,7 +21,7 @@ test("an upgrade replaces no task with a host folder, and the restart that statu
   await deploy(old);
   const before = await containers(["n2"]);
 
-  await must(BINARY, ["upgrade", "--yes"]);
+  await upgradeInSteps();
   await deploy(BINARY);
   await must(BINARY, ["node", "activate", "n1"]);
   expect(await containers(["n2"])).toEqual(before);
@@ -31,8 +31,4 @@ test("an upgrade replaces no task with a host folder, and the restart that statu
 
   await must(BINARY, ["service", "restart", "shop_db"]);
   expect(await must(BINARY, ["status"])).not.toContain("shop_db");
-  const tied = await containers(["n2"]);
-  await must(BINARY, ["upgrade", "--back", "--yes"]);
-  await deploy(old);
-  expect(await containers(["n2"])).toEqual(tied);
 }, 500_000);

@@ -3,7 +3,7 @@
 import { afterAll, expect, test } from "vitest";
 import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
 import { buildOldVersion } from "../harness/old-version.ts";
-import { containers, davit, lab, must, startOld, takeDown } from "../harness/upgrade-cluster.ts";
+import { upgradeInSteps, containers, davit, lab, must, startOld, takeDown } from "../harness/upgrade-cluster.ts";
 
 afterAll(takeDown);
 
@@ -27,7 +27,7 @@ test("an upgrade replaces no task, and a replica keeps its name over a reboot, a
   await deploy(old);
   const [before, name] = [await containers(["n1"]), await must(old, hostname)];
 
-  await must(BINARY, ["upgrade", "--yes"]);
+  await upgradeInSteps();
   await deploy(BINARY);
   expect(await containers(["n1"])).toEqual(before);
   expect(await must(BINARY, [...inDb, "cat", "/data/log"])).toBe("ran\n");

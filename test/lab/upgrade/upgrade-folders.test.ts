@@ -6,8 +6,8 @@ import { dirname, join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
-import { buildOldVersion } from "../harness/old-version.ts";
-import { containers, davit, lab, must, NODES, startOld, takeDown } from "../harness/upgrade-cluster.ts";
+import { LAST_RELEASE, buildOldVersion } from "../harness/old-version.ts";
+import { upgradeInSteps, containers, davit, lab, must, NODES, startOld, takeDown } from "../harness/upgrade-cluster.ts";
 
 const BACKUP = { repository: "n1:/srv/backups" };
 const SERVER = `Bun.serve({ port: process.env.PORT, fetch: async ({ url }) =>
@@ -66,7 +66,7 @@ beforeAll(async () => {
   for (const stack of ["declared", "shop", "earlier"]) await run(stack, "deploy", old);
   for (const line of ["node activate n1", "exec db touch /data/written"]) await run("shop", line, old);
   beforeUpgrade = await serviceContainers();
-  await run("shop", "upgrade --yes");
+  await upgradeInSteps();
 }, 900_000);
 afterAll(takeDown);
 
@@ -118,11 +118,11 @@ test("the refusal's hint gives an existing folder a schedule and a second copy, 
   expect(await run("shop", "exec db ls /data")).toBe("seed\nwritten\n");
 }, 600_000);
 
-test("the last deployment of 0.5.0 can be rolled back, and its command line still waits for a removal", async () => {
+test("the last deployment of 0.5.0 can be rolled back, and the last release's command line waits for a removal", async () => {
   expect(await run("released", "rollout history")).toMatch(/2 .*api v1 → v2, web v1 → v2\n1 </);
   await run("released", "rollback");
   expect(await run("released", "ps")).toMatch(/api.*web:v1.*web.*web:v1/s);
   write("released", releaseOf("v3", ["web"]));
-  await run("released", "deploy --wait-monitor", await buildOldVersion("0.5.0"));
+  await run("released", "deploy --wait-monitor", await buildOldVersion(LAST_RELEASE));
   expect(await run("released", "ps")).not.toContain("api");
 });

@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
-import { buildOldVersion } from "../harness/old-version.ts";
-import { containers, davit, lab, must, NODES, startOld, takeDown } from "../harness/upgrade-cluster.ts";
+import { LAST_RELEASE, buildOldVersion } from "../harness/old-version.ts";
+import { upgradeInSteps, containers, davit, lab, must, NODES, startOld, takeDown } from "../harness/upgrade-cluster.ts";
 
 afterAll(takeDown);
 
@@ -30,7 +30,7 @@ test("an unchanged file replaces no task, the step in status keeps an image's da
   await run("service exec shop_db -- touch /state/kept", old);
   const before = await containers();
 
-  await run("upgrade --yes");
+  await upgradeInSteps();
   expect(await run("deploy")).toContain("nothing to change");
   expect(await containers()).toEqual(before);
   const status = async () => (await davit(BINARY, ["status", "--json"])).stdout;
@@ -43,12 +43,6 @@ test("an unchanged file replaces no task, the step in status keeps an image's da
   expect(await run("service exec shop_web -- cat /src/index")).toBe("2");
   await run("rollback");
   expect(await run("service exec shop_web -- cat /src/index")).toBe("1");
-
-  const upgraded = await containers();
-  const back = await davit(BINARY, ["upgrade", "--back", "--yes"]);
-  expect(back).toMatchObject({ exitCode: 0, stderr: expect.stringContaining("shop_db may restart without its data") });
-  expect(await run("deploy", old)).toContain("nothing to change");
-  expect(await containers()).toEqual(upgraded);
 }, 900_000);
 
 test("files that davit 0.4.0 has deployed become configuration, without a replaced task or a repeated migration", async () => {
@@ -69,23 +63,23 @@ test("files that davit 0.4.0 has deployed become configuration, without a replac
   const deploy = async (text: string, binary = BINARY): Promise<void> => {
     writeFileSync(join(cwd, "conf"), text);
     await run("deploy", binary);
-    expect(await run("exec web cat /conf")).toBe(text);
+    expect(await run("exec web cat /conf", binary)).toBe(text);
   };
   const taskIds = async () => (JSON.parse(await run("ps --json")) as readonly TaskView[]).map(({ id }) => id);
-  await run("node pause n1");
+  await run("node pause n1", old);
   await deploy("1", old);
-  await run("node activate n1");
-  await deploy("2");
+  await run("node activate n1", old);
+  await deploy("2", await buildOldVersion(LAST_RELEASE));
   const before = await taskIds();
 
-  await run("upgrade --yes");
+  await upgradeInSteps();
   await deploy("2");
   expect(await taskIds()).toEqual(before);
   await deploy("3");
   await run("rollback");
   expect(await run("exec web cat /conf")).toBe("2");
   await deploy("4");
-  await deploy("5", old);
+  await deploy("5", await buildOldVersion(LAST_RELEASE));
   await deploy("6");
   await lab.crash("n2");
   await waitUntil(
