@@ -13,7 +13,6 @@ test("while a restored coordinator waits for a node, a confined token sees the h
   await deploy(ci, stack());
   backend.run(60_000);
   const { state } = backend.model;
-  const cluster = clusterOf(state);
   setList(state, "restoreWait", [{ nodeNames: ["n9"], deadNodeIds: [] }]);
   await deploy(ci, stack({ environment: { A: "1" } }));
   const ref = "ci_data";
@@ -27,7 +26,7 @@ test("while a restored coordinator waits for a node, a confined token sees the h
   ])
     expect((await refusal(act())).message).toContain("waits for n9");
   await ci("DELETE /v1/stacks/{name}", { name: "ci", volumes: false });
-  state.cluster.set(cluster.id, cluster);
+  state.restoreWait.clear();
   await ci("DELETE /v1/volumes/{ref}", { ref, data: true });
   expect(state.volumeDeletion.has(ref)).toBe(true);
 });

@@ -1,6 +1,7 @@
 // Tests how deployments, limits, sleep and the commands of users treat a service that scales with its load.
 
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { applyScalingChanges } from "#core/commands/services/autoscaling.ts";
 import { scaleDownIdle, servicesToWake, wakeServices } from "#core/commands/services/idle-scaling.ts";
@@ -27,6 +28,8 @@ class Shop {
   readonly state = emptyState();
 
   constructor() {
+    const cluster = { id: asId<"cluster">("c"), name: "default", createdAtMs: 0, addressPool: "10.210.0.0/16" };
+    this.state.cluster.set(cluster.id, cluster);
     setList(this.state, "limitSetting", [{ values: { tasks: 10 } }]);
   }
 
