@@ -102,9 +102,10 @@ describe.each(RELEASES)("release %s", (release) => {
       envFile: ["shop.env"],
     });
     const storedSpecs = [...state.serviceVersion.values()].map(({ spec }) => spec);
-    // Another Bun compresses the same code of a function to other bytes. That must be the only difference.
+    // Another Bun compresses the same code of a function to other bytes. That must be the only difference, apart
+    // from a variable that only the previous release's command line reads.
     for (const { description, subject } of steps.filter((step) => step.kind !== "unchanged")) {
-      expect(description).toMatch(/^code of \S+ changed$/);
+      expect(description).toMatch(/^(environment [+~]DAVIT_FUNCTION_OMITS_IGNORED, )?code of \S+ changed$/);
       const [stored, loaded] = [storedSpecs, stack.services].map((all) =>
         all.findLast(({ name }) => name === subject.name),
       );
