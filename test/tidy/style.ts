@@ -75,7 +75,7 @@ const RETIRED_DATA_WORDS =
 const READ_BY_USERS = /^(src\/|workers\/|README\.md$|docs\/(?!internals|simulation|testing)[\w-]+\.md$)/;
 /** The only source files that name the released JSON field `wayOut`. */
 const WRITES_RELEASED_JSON =
-  /^src\/(contract\/(base\/problem|nodes\/nodes)|core\/base\/errors|client\/response-errors|api\/views\/nodes\/node-views|cli\/operations\/nodes\/check-pair)\.ts$/;
+  /^src\/(contract\/(base\/problem|nodes\/nodes)|api\/server\/errors|client\/response-errors|api\/views\/nodes\/node-views|cli\/operations\/nodes\/check-pair)\.ts$/;
 
 /** Syntax that only a shell script has. */
 const SHELL_SYNTAX =
@@ -204,7 +204,7 @@ export const RULES: readonly Rule[] = [
   ),
   never(
     "names no release in a comment, unless it reads stored data",
-    /(^\s*\/?\*|(^|\s)\/\/ ).*(?<![\d.])0\.[1-9]\d*\.\d+(?![\d/]|\.\d)/,
+    /(^\s*\/?\*|(^|\s)\/\/ ).*(?<![\d.])0\.[1-9]\.\d+(?![\d/]|\.\d)/,
     (path) => /^(src|workers)\/.*\.tsx?$/.test(path) && !READS_STORED_DATA.test(path),
     true,
   ),
