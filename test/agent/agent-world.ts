@@ -4,6 +4,7 @@
 import { asId, type TaskId } from "#core/base/ids.ts";
 import type { NodeAssignment, TaskAssignment, Assignments, AssignmentSection } from "#core/model/assignments.ts";
 import type { TaskStatus } from "#core/model/records.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import type { AgentFrame } from "#core/protocol/frames.ts";
 import type { ConnectionCounter, NetworkController } from "#ports/node-network.ts";
 import type { Signer, Verifier } from "#ports/signer.ts";
@@ -41,6 +42,7 @@ export const NODE: NodeAssignment = {
 export const FACTS: Extract<AgentFrame, { type: "node" }>["node"] = {
   bootId: "boot-1",
   agentVersion: "0.0.0",
+  protocol: PROTOCOL_VERSION,
   engineVersion: "20.10.24",
   engineLabels: {},
   platform: { os: "linux", arch: "amd64" },

@@ -4,6 +4,7 @@ import type { ProgressView } from "#contract/cluster/system.ts";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { asId } from "#core/base/ids.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 
 /** One minute after all timestamps in these views. */
 export const NOW_MS = Date.parse("2026-01-01T00:01:00Z");
@@ -67,6 +68,7 @@ export function nodeView(name: string, changes: Partial<NodeView> = {}): NodeVie
     kernel: "6.1",
     engineVersion: "20.10.24",
     agentVersion: "0.1.0",
+    protocol: PROTOCOL_VERSION,
     bootId: "boot",
     subnet: "10.210.1.0/24",
     meshAddress: "10.210.0.1",

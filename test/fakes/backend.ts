@@ -24,7 +24,7 @@ import { createStandbyOperations } from "#coordinator/pair/hosts/operations.ts";
 import { createBackupRunner } from "#coordinator/state-backups/backups.ts";
 import { DatabaseController } from "#coordinator/volumes/database-controller.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { asId, type NodeId, type TaskId } from "#core/base/ids.ts";
+import { asId, type NodeId } from "#core/base/ids.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
 import { putEntry } from "#core/model/lists.ts";
@@ -56,6 +56,7 @@ import { FakePair } from "./fake-pair.ts";
 import { modelMeter, steadyReading } from "./model-usage.ts";
 import type { NodeLogs } from "./node-logs.ts";
 import { FakeSnapshotFiles } from "./snapshot-files.ts";
+import { type LogsOf, taskLogsOn } from "./task-logs.ts";
 import { WorldModel } from "./world-model.ts";
 
 const BOOT_ID = "boot";
@@ -67,10 +68,8 @@ class FakeCluster {
   readonly file = new StoreFile();
   /** IDs of nodes that do not apply new routes. All other nodes have the routes of the newest revision. */
   readonly behind = new Set<string>();
-  /** The log lines that a task's node returns, and an optional error that ends the stream. */
-  logsOf: (id: TaskId, query: URLSearchParams) => { readonly lines: readonly TaskLogLine[]; readonly fails?: string } =
-    () => ({ lines: [] });
-  /** The nodes whose agents can list and search logs. The others behave like agents of 0.2.0, and use `logsOf`. */
+  logsOf: LogsOf = () => ({ lines: [] });
+  /** The nodes with a real archive of logs. The others use `logsOf`. */
   readonly nodeLogs = new Map<string, NodeLogs>();
   /** Creates the stream for an exec request. */
   execOf: (request: ExecRequest) => Duplex = () => new PassThrough();
@@ -318,9 +317,10 @@ class FakeCluster {
           for (const line of lines) await onLine({ attempt: 1, ...line });
           if (fails !== undefined) throw new Error(fails);
         },
-        listLogs: async (node, request) => await newAgent(this.nodeLogs.get(node.id)).list(request),
+        listLogs: async (node, request) =>
+          await (this.nodeLogs.get(node.id) ?? taskLogsOn(this.model, node.id, this.logsOf)).list(request),
         readLogs: (node, request, onMessage, signal) =>
-          newAgent(this.nodeLogs.get(node.id)).read(request, onMessage, signal),
+          (this.nodeLogs.get(node.id) ?? taskLogsOn(this.model, node.id, this.logsOf)).read(request, onMessage, signal),
         exec: async (_node, _taskId, query) => this.execOf(readExecRequest(new URLSearchParams(query))),
         taskStream: async (_node, _taskId, request) => this.taskStreamOf(request),
         state: async ({ id }) => ({ nodeId: id }),
@@ -509,8 +509,3 @@ const IMMEDIATE_SCHEDULER: ConstructorParameters<typeof SimStore>[1] = {
   },
   later: async (_delayMs, _life, work) => work(),
 };
-
-function newAgent(logs: NodeLogs | undefined): NodeLogs {
-  if (logs === undefined) throw new DavitError("not_found", "the agent has no such endpoint");
-  return logs;
-}

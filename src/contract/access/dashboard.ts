@@ -19,7 +19,7 @@ const dashboardSchema = z
     nodes: z.array(
       z.object({
         name: text,
-        /** `pending`: not serving yet. `unavailable`: the node is not connected, or its agent is too old. */
+        /** `pending`: not serving yet. `unavailable`: the node is not connected, or has no ingress. */
         state: z.enum(["serving", "pending", "unavailable"]),
         reason: optional(text),
       }),

@@ -106,8 +106,8 @@ const unmountedVolumeSchema = z
   .object({
     service: text,
     path: text,
-    /** Whether the service waits for the node with this data. Absent if the node does not keep it for the next task. */
-    tiesService: optional(z.boolean()),
+    /** Whether the service waits for the node with this data. */
+    tiesService: z.boolean(),
   })
   .openapi("UnmountedVolume");
 export type UnmountedVolumeView = Infer<typeof unmountedVolumeSchema>;

@@ -3,7 +3,7 @@
 // open port, and need not be a node.
 
 import type { DashboardView } from "#contract/access/dashboard.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { dashboardOf } from "#core/facts/access/dashboard.ts";
 import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
@@ -21,7 +21,7 @@ const REOPEN_DELAY_MS = 1_000;
 export type DashboardNodeStatus = Omit<DashboardView["nodes"][number], "name">;
 
 export type DashboardTunnelControllerInput = {
-  /** Rejects until the node's ingress serves the host name, and with `not_found` if the agent is too old. */
+  /** Rejects until the node's ingress serves the host name. */
   readonly agents: { dashboardTunnel(node: Node, host: string): Promise<TunnelSocket> };
   readonly server: Pick<LazyDashboardServer, "start">;
 };
@@ -89,9 +89,8 @@ export class DashboardTunnelController extends Controller {
       else void this.#track(node.id, host, tunnel);
       return undefined;
     } catch (error) {
-      const isTooOld = error instanceof DavitError && error.code === "not_found";
-      const reason = isTooOld ? "its agent is too old: run davit upgrade" : reasonOf(error);
-      this.#failures.set(node.id, { state: isTooOld ? "unavailable" : "pending", reason });
+      const reason = reasonOf(error);
+      this.#failures.set(node.id, { state: "pending", reason });
       return { reason };
     }
   }

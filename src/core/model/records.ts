@@ -53,7 +53,7 @@ export type Cluster = {
   readonly encryption?: "wireguard" | "off";
   /** UDP port of the mesh, the network between nodes (default: DEFAULT_MESH_PORT). Cannot be changed later. */
   readonly meshPort?: number;
-  /** Whether the ingress and published ports answer over IPv6. Absent, and so off, in clusters from before davit had it. */
+  /** Whether the ingress and published ports answer over IPv6. Absent, and so off, in the oldest clusters. */
   readonly ipv6?: boolean;
   /** Absent if the ingress trusts nobody. */
   readonly trustedProxies?: TrustedProxies;

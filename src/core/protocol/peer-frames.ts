@@ -18,7 +18,7 @@ export const MAX_PEER_TOKEN_CHARS = 4_096;
 /** The scope of a publisher's token. */
 export const PEER_SCOPE = "peer:ready";
 
-/** The publisher's token must contain `nonce`. An outdated agent may lack the flags, and its containers must stay reachable. */
+/** The publisher's token must contain `nonce`. An outdated agent may lack the flags, but must stay reachable. */
 export type PeerChallenge = {
   readonly type: "challenge";
   readonly nonce: string;

@@ -1,6 +1,5 @@
-// Says what would be lost with one copy of a volume's data. It works on the API's views, so that the command line can
-// apply the same rules for a coordinator that lacks them. A volume's current data is on its `nodes`, or on `tiedTo` if
-// a global service has separate data on further nodes. Pure.
+// Says what would be lost with one copy of a volume's data. It works on the API's views. A volume's current data is on
+// its `nodes`, or on `tiedTo` if a global service has separate data on further nodes. Pure.
 
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { AcceptedRisk, CopyRiskView, VolumeSizeView, VolumeView } from "#contract/volumes/volumes.ts";

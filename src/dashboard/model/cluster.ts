@@ -21,8 +21,7 @@ export type Cluster = {
   readonly jobs: ReadonlyMap<string, JobView>;
   readonly volumes: ReadonlyMap<string, VolumeView>;
   readonly certificates: ReadonlyMap<string, CertificateView>;
-  /** Undefined until the coordinator has reported them. */
-  readonly problems: ReadonlyMap<string, ClusterProblem> | undefined;
+  readonly problems: ReadonlyMap<string, ClusterProblem>;
 };
 
 /** Returns the model after a `state` event. `previousCluster` is undefined for the first event of a stream. */
@@ -38,15 +37,12 @@ export function applyWatchState(previousCluster: Cluster | undefined, state: Wat
     jobs: mergeChanges(previousCluster?.jobs, state.jobs, "id"),
     volumes: mergeChanges(previousCluster?.volumes, state.volumes, "id"),
     certificates: mergeChanges(previousCluster?.certificates, state.certificates, "name"),
-    problems:
-      state.problems === undefined
-        ? previousCluster?.problems
-        : mergeChanges(previousCluster?.problems, state.problems, "id"),
+    problems: mergeChanges(previousCluster?.problems, state.problems, "id"),
   };
 }
 
 export function problemsOf({ problems }: Cluster): readonly ClusterProblem[] {
-  return [...(problems?.values() ?? [])].sort(compareProblems);
+  return [...problems.values()].sort(compareProblems);
 }
 
 function mergeChanges<Key extends string, View extends Readonly<Record<Key, string>>>(

@@ -127,7 +127,7 @@ function App(): VNode {
   const caller = useStore(versionStore)?.caller;
   useStore(usageStore);
   const page = PAGES.find((entry) => entry.path === path);
-  const problemCount = cluster?.problems?.size ?? 0;
+  const problemCount = cluster?.problems.size ?? 0;
   const task = cluster?.tasks.get(name);
   const resourceName = task === undefined ? titleOf(path, name) : displayName(task);
   const title = `${problemCount > 0 ? `(${problemCount}) ` : ""}${resourceName || (page?.title ?? "Not found")} · davit`;

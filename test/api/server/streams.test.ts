@@ -306,7 +306,7 @@ describe("logs and exec", () => {
       { node: "n1", text: "hello", stream: "stdout" },
     ]);
     expect(got.filter((message) => message.kind === "note").map((message) => message.message)).toEqual([
-      expect.stringMatching(/^shop_web\.\d on n2: no log: the agent of n2 does not answer$/) as string,
+      expect.stringMatching(/^logs of n2 are incomplete: the agent of n2 does not answer$/) as string,
     ]);
   });
 

@@ -11,6 +11,7 @@ import { renderTasks } from "#cli/render/tasks.ts";
 import { formatAge, formatDuration } from "#client/units.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { renderScreen } from "../screen.ts";
 import { nodeView, NOW_MS, taskView } from "../views.ts";
 
@@ -107,7 +108,7 @@ describe("tables", () => {
       }),
       nodeView("n2", { presence: "lost", unseenSince: "2026-01-01T00:00:50Z", tasks: 0, message: "no beat" }),
     ];
-    expect(renderNodes(nodes, { version: "0.1.0", protocol: 1 }, NOW_MS)).toBe(
+    expect(renderNodes(nodes, { version: "0.1.0", protocol: PROTOCOL_VERSION }, NOW_MS)).toBe(
       [
         "NAME  ADDRESS    STATE        AVAILABILITY  TASKS  CPU   MEMORY              DOCKER    LABELS    MESSAGE",
         "n1    10.0.0.11  ready        active        3      25 %  1.0 GiB of 4.0 GiB  20.10.24  disk=ssd",
@@ -117,7 +118,11 @@ describe("tables", () => {
   });
 
   test("the node table reports a version mismatch with the coordinator in the message column", () => {
-    const nodes = [nodeView("n1", {}), nodeView("n2", { protocol: 2 }), nodeView("n3", { message: "network: no nft" })];
+    const nodes = [
+      nodeView("n1", { protocol: 1 }),
+      nodeView("n2", { protocol: 2 }),
+      nodeView("n3", { protocol: 1, message: "network: no nft" }),
+    ];
     const messages = (coordinator: { version: string; protocol: number }): readonly string[] =>
       renderNodes(nodes, coordinator, NOW_MS)
         .split("\n")

@@ -37,10 +37,7 @@ test("the coordinator keeps a dashboard tunnel to each connected node only while
   expect([await openCount(), controller.statusOf(current).reason]).toEqual([0, "there is no certificate yet"]);
   model.state.certificate.set(host, { id: host, index: 1, source: "internal", hosts: [host], encryptedPem: "x" });
   expect([await openCount(), controller.statusOf(current)]).toEqual([1, { state: "serving" }]);
-  expect(controller.statusOf(old)).toEqual({
-    state: "unavailable",
-    reason: "its agent is too old: run davit upgrade",
-  });
+  expect(controller.statusOf(old)).toMatchObject({ state: "pending" });
   streams[0]?.emit("end");
   expect([await openCount(), streams.length]).toEqual([1, 2]);
   model.presence.set(current, "lost");

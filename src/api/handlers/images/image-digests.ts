@@ -116,7 +116,7 @@ async function resolveTag(backend: Backend, { image, refresh }: DigestLookup): P
   );
   const nodes = inspections.flat().toSorted((a, b) => Number(b.isPresent) - Number(a.isPresent));
   if (nodes.length === 0)
-    return { reason: "no node can query the image's registry: the nodes are down, or their agents need davit upgrade" };
+    return { reason: "no node can query the image's registry: the nodes are down, or do not answer" };
   const localDigests = new Set(nodes.filter(({ isPresent }) => isPresent).map(({ digest }) => digest));
   if (!refresh && localDigests.has(undefined)) return LOCAL_ONLY_IMAGE_RESULT;
   // As in Docker, an image that a node already has is not updated. The registry is still asked for that image's digest,

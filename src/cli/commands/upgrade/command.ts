@@ -214,7 +214,9 @@ async function downgradeCluster(
   await throwIfStandbyExists(context);
   const nodes = await listNodesIfReachable(context, installation);
   // Outdated agents never got this version.
-  const steps = planNodes(nodes).filter(({ method, node }) => method !== "background" && !isOutdated(node));
+  const steps = planNodes(nodes).filter(
+    ({ method, node }) => (method === "agent" || method === "skip") && !isOutdated(node),
+  );
   const isPackaged = installation.debianPackage !== "";
   if (
     !(await presentPlan(

@@ -4,6 +4,7 @@
 import type { UnmountedVolumeView } from "#contract/services/images.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
+import { ignoreNotFound } from "#core/base/errors.ts";
 import type { Danger } from "#core/base/errors.ts";
 import { passesOnImageVolumes, tyingImagePaths } from "#core/facts/volumes/image-volumes.ts";
 import { isImageVolumeName } from "#core/model/services/mounts.ts";
@@ -19,7 +20,7 @@ export async function findImageVolumeDangers(
     const spec = services.find((one) => one.name === service);
     const mount = spec?.template.container.mounts.find(({ target }) => target === path);
     const isKept = mount === undefined || (mount.kind === "volume" && isImageVolumeName(mount.volume));
-    if (isKept || tiesService !== true) return [];
+    if (isKept || !tiesService) return [];
     const message = `${service}: the data that its running tasks have in ${path} is not copied to the new mount; it stays in a Docker volume on their nodes`;
     const hint = `to keep the data, save it first with davit cp ${service}:${path} and copy it back afterwards`;
     return [{ kind: "data_left_behind", subject: service, message, hint }];
@@ -54,9 +55,10 @@ export async function createVolumeWarner(
   };
 }
 
+/** A stack that is not deployed yet has none. */
 async function listVolumes(context: CliContext, name: string): Promise<readonly UnmountedVolumeView[]> {
   const client = await context.client();
-  return await client("GET /v1/stacks/{name}/unmounted-volumes", { name });
+  return (await client("GET /v1/stacks/{name}/unmounted-volumes", { name }).catch(ignoreNotFound)) ?? [];
 }
 
 function describeVolume(spec: ServiceSpec, { path, tiesService }: UnmountedVolumeView): string | undefined {
@@ -64,8 +66,6 @@ function describeVolume(spec: ServiceSpec, { path, tiesService }: UnmountedVolum
   const mount = template.container.mounts.find(({ target }) => target === path);
   if (mount !== undefined || unpinned.includes(path)) return undefined;
   const ifUnimportant = `If the data does not matter, as in a cache, set x-davit.unpinned: [${path}]`;
-  if (tiesService === undefined)
-    return `${name}: its image declares a volume at ${path}, and each new task starts without its data until you run davit upgrade`;
   if (!passesOnImageVolumes(spec))
     return `${name}: each new task starts without the data in its image's volume ${path}, because ${isJobMode(mode) ? "it is a job" : "its updates run old and new tasks side by side"}. To keep the data, set volumes: [${path}]. ${ifUnimportant}`;
   return tiesService && tyingImagePaths(spec, [path]).length > 0

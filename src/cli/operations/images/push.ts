@@ -115,7 +115,7 @@ export function describePushedImage({ reference, sentBytes, sizeBytes }: PushedI
 }
 
 /**
- * Returns the nodes grouped by platform, such as "linux/amd64". Also works with a coordinator that cannot store images.
+ * Returns the nodes grouped by platform, such as "linux/amd64".
  */
 export async function nodesByPlatform(context: CliContext): Promise<ReadonlyMap<string, readonly NodeView[]>> {
   const client = await context.client();

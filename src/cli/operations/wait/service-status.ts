@@ -1,5 +1,4 @@
-// Decides what a waiting command says about a service: a short status, why it waits, and what has failed.
-// Pure.
+// Decides what a waiting command says about a service: a short status, why it waits, and what has failed. Pure.
 
 import type { ProgressView } from "#contract/cluster/system.ts";
 import type { TaskView } from "#contract/services/tasks.ts";

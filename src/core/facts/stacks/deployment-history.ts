@@ -195,8 +195,8 @@ function withOutcome(state: State, deployment: Deployment, tasksOf: TaskLookup):
 }
 
 /**
- * A stack may be older than these records. The versions of its last deployment have the same creation time. The services
- * that it removed are not known, so those that it added count as part of the deployment before it too.
+ * A stack may be older than these records. The versions of its last deployment have the same creation time. The
+ * services that it removed are not known, so those that it added count as part of the deployment before it too.
  */
 function inferHistory(state: State, stack: string, services: readonly Service[]): History {
   const newestVersions = services.flatMap(({ id }) => versionsOf(state, id).at(-1) ?? []);

@@ -54,7 +54,6 @@ export function Overview({ cluster }: PageProps): VNode {
 }
 
 function clusterStatus(cluster: Cluster): Status {
-  if (cluster.problems === undefined) return ["warn", "run davit upgrade to see problems"];
   const [worstProblem] = problemsOf(cluster);
   return worstProblem === undefined
     ? ["good", "no problems"]

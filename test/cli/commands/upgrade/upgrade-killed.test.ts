@@ -6,7 +6,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { DavitError } from "#core/base/errors.ts";
+import { PREVIOUS_RELEASE } from "#core/model/features.ts";
 import type { World } from "#core/model/world.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import type { ExecOptions, ExecResult } from "#ports/host-shell.ts";
 import { serve, type Serving } from "#test/api/serving.ts";
 import { CoordinatorMachine, hash, NEW_BINARY } from "../../coordinator-machine.ts";
@@ -17,6 +19,7 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 const NEW_FILE = join(folder, "davit");
 writeFileSync(NEW_FILE, NEW_BINARY);
 
+const [OLD, NEW] = [PREVIOUS_RELEASE.protocol, PROTOCOL_VERSION];
 const NODES = ["n1", "n2"];
 /** How long systemd and the nodes take to recover after a kill. */
 const DOWN_MS = 1_500;
@@ -25,12 +28,11 @@ const SILENT_MS = 4_000;
 type Victim = "the command" | "the coordinator" | "an agent";
 
 /**
- * A fake cluster that runs the upgrade command and injects one kill. Protocol numbers serve as versions: 1 before the
- * upgrade, 2 after it.
+ * A fake cluster that runs the upgrade command and injects one kill. Protocol numbers serve as versions.
  */
 class Cluster {
   readonly machine = new CoordinatorMachine();
-  readonly agents = new Map(NODES.map((name) => [name, 1]));
+  readonly agents = new Map<string, number>(NODES.map((name) => [name, OLD]));
   /** The number of kill points passed in the current run. There is one before and one after each step. */
   killPoints = 0;
   killAt = Infinity;
@@ -75,15 +77,14 @@ class Cluster {
       for (const { id, name } of backend.model.state.node.values()) {
         backend.model.presence.set(id, this.#nowMs < this.#silentUntilMs ? "silent" : "ready");
         const { nodeStatus } = backend.model.state;
-        const { protocol: _, ...status } = nodeStatus.get(id) ?? expect.fail("no status");
-        const protocol = this.agents.get(name) ?? 1;
-        nodeStatus.set(id, protocol > 1 ? { ...status, protocol } : status);
+        const status = nodeStatus.get(id) ?? expect.fail("no status");
+        nodeStatus.set(id, { ...status, protocol: this.agents.get(name) ?? OLD });
       }
       return this.#worldOf();
     };
     backend.upgradeNode = (id, { previous = false }) =>
       this.#runStep(
-        async () => void this.agents.set(backend.model.state.node.get(id)?.name ?? "", previous ? 1 : 2),
+        async () => void this.agents.set(backend.model.state.node.get(id)?.name ?? "", previous ? OLD : NEW),
         true,
       );
     const exitCode = await cli.run("upgrade", "--binary", NEW_FILE, "--yes", ...words);
@@ -117,8 +118,8 @@ class Cluster {
 }
 
 const DIRECTIONS = [
-  { words: [], from: "old", to: hash(NEW_BINARY), protocols: [2, 2] },
-  { words: ["--back"], from: "new", to: hash("old"), protocols: [1, 1] },
+  { words: [], from: "old", to: hash(NEW_BINARY), protocols: [NEW, NEW] },
+  { words: ["--back"], from: "new", to: hash("old"), protocols: [OLD, OLD] },
 ] as const;
 
 test.each(["the command", "the coordinator", "an agent"] as const)(
@@ -131,7 +132,7 @@ test.each(["the command", "the coordinator", "an agent"] as const)(
       const begin = (): Cluster => {
         const cluster = new Cluster(victim, serving, worldOf);
         if (from === "new") {
-          for (const name of NODES) cluster.agents.set(name, 2);
+          for (const name of NODES) cluster.agents.set(name, NEW);
           Object.assign(cluster.machine, {
             installed: hash(NEW_BINARY),
             running: hash(NEW_BINARY),

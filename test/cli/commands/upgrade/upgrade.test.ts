@@ -113,6 +113,7 @@ describe("davit upgrade", () => {
     expect(cli.stderr).toMatch(/nothing was changed: n2: its agent \S+ is older than 0\.6\.0[^]*install davit 0\.6\.0/);
     expect([...machine.done, ...upgraded()]).toEqual([]);
     model.lose(asId("n2"));
+    model.nowMs += 10_000;
     expect(await run("--yes"), cli.stderr).toBe(0);
     expect(model.state.node.get("pi1")?.edge?.upgrade).toBeDefined();
   });
