@@ -26,7 +26,7 @@ const onVolume = (volume: Partial<VolumeAssignment>, readOnly = false) =>
     volumes: [{ ...VOLUME, ...volume }],
   });
 
-async function start(facts: PlaceFacts, loss?: DataLoss) {
+async function start(facts: PlaceFacts | Promise<PlaceFacts>, loss?: DataLoss) {
   const disk = { facts, loss, accepted: [] as string[] };
   const world = new AgentWorld();
   world.dataChecks = {
@@ -76,6 +76,18 @@ test("a task does not start on the files under its disk's mount point, until its
   await world.assign(ON_FOLDER);
   await world.clock.advance(5_000);
   expect([world.status(1)?.state, disk.accepted[0]]).toEqual(["running", "/mnt/disk/pg"]);
+});
+
+test("a task that is stopped during a slow look at its data does not start", async () => {
+  const { world, disk } = await start(PRESENT);
+  await world.assign(KNOWN, { ...ON_FOLDER, onlyPrepare: true });
+  const slowLook = Promise.withResolvers<PlaceFacts>();
+  disk.facts = slowLook.promise;
+  await world.assign(KNOWN, ON_FOLDER);
+  await world.assign(KNOWN, { ...ON_FOLDER, desired: "shutdown" });
+  slowLook.resolve(PRESENT);
+  await world.clock.advance(60_000);
+  expect([world.createCalls, world.startCalls, world.status(1)?.state]).toEqual([1, 0, "shutdown"]);
 });
 
 test.each([

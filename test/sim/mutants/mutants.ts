@@ -369,9 +369,9 @@ const AGENTS: readonly Mutant[] = [
   {
     name: "an agent starts a task that it should only prepare",
     invariant: "S6",
-    in: "planStart",
-    find: "if (!mayStartNow(input, assignment)) {",
-    replace: "if (!mayStartNow(input, assignment) && run.status.attempt > 99) {",
+    in: "mayStartNow",
+    find: "if (onlyPrepare !== true) return true;",
+    replace: "if (onlyPrepare !== true || after === undefined) return true;",
   },
   {
     name: "an agent starts a task while its predecessor is still stopping",

@@ -253,7 +253,7 @@ async function runContainerOperation(
   context: ExecuteContext,
   operation: OperationOf<"create" | "start" | "resize" | "readExitInfo" | "stop" | "remove">,
 ): Promise<Outcome> {
-  const { engine, view, flushRunRecords, mayStart } = context;
+  const { engine, view, flushRunRecords } = context;
   switch (operation.kind) {
     case "create": {
       const dataWait = await context.findDataWait(operation.taskId);
@@ -267,12 +267,11 @@ async function runContainerOperation(
     case "start":
       if (operation.isRetry) {
         await view.inspect(operation.containerId);
-        // Starting an exited container would run it a second time. The task may also have been asked to stop in the
-        // meantime.
+        // Starting an exited container would run it a second time.
         const { state, startedAtMs } = view.container(operation.containerId) ?? {};
         const isUnstarted =
           state === "created" || (state === "exited" && startedAtMs === operation.again?.earlierStartMs);
-        if (!isUnstarted || !mayStart(operation.taskId)) return { ok: true };
+        if (!isUnstarted) return { ok: true };
       }
       if (operation.again !== undefined) {
         await flushRunRecords();
@@ -298,12 +297,14 @@ async function runContainerOperation(
   }
 }
 
+/** Each step may be slow, and the task may have been asked to stop or have lost its lease meanwhile. */
 async function start(context: ExecuteContext, { taskId, containerId }: OperationOf<"start">): Promise<Outcome> {
   const dataWait = await context.findDataWait(taskId);
   if (dataWait !== undefined) return { ok: true, dataWait };
+  if (!context.mayStart(taskId)) return { ok: true };
   await context.checkAndRecordVolumeUse(taskId);
   await context.restoreSecrets(taskId);
-  await context.view.startAndInspect(containerId);
+  if (context.mayStart(taskId)) await context.view.startAndInspect(containerId);
   return { ok: true };
 }
 
