@@ -45,6 +45,7 @@ import { createNextRunCalculator } from "#system/calendar.ts";
 import { createSystemClock } from "#system/clock.ts";
 import { createHasher } from "#system/hasher.ts";
 import { createSystemRandom } from "#system/random.ts";
+import { type LogsOf, taskLogsOn } from "#test/core/logs/task-logs.ts";
 import { SimStore, StoreFile } from "#test/sim/fakes/sim-store.ts";
 import { Lifetime } from "#test/sim/kernel/scheduler.ts";
 import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
@@ -56,7 +57,6 @@ import { FakePair } from "./fake-pair.ts";
 import { modelMeter, steadyReading } from "./model-usage.ts";
 import type { NodeLogs } from "./node-logs.ts";
 import { FakeSnapshotFiles } from "./snapshot-files.ts";
-import { type LogsOf, taskLogsOn } from "./task-logs.ts";
 import { WorldModel } from "./world-model.ts";
 
 const BOOT_ID = "boot";

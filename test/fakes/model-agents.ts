@@ -54,7 +54,12 @@ function mustWaitToStart({ state }: WorldModel, { isPrepareOnly, startsAfter }: 
 function prepare(model: WorldModel, task: Task, status: TaskStatus | undefined, image: string): void {
   const attempt = status === undefined || status.state === "ready" ? (status?.attempt ?? 1) : status.attempt + 1;
   if (model.missing.has(image))
-    model.status(task.id, { state: "rejected", attempt, reason: `image ${image} was not found` });
+    model.status(task.id, {
+      state: "rejected",
+      attempt,
+      reason: `image ${image} was not found`,
+      failureCause: "image_unknown",
+    });
   else if (status?.state !== "ready") model.status(task.id, { state: "ready", attempt, reason: "" });
 }
 

@@ -105,7 +105,8 @@ test("a running task is not reported as crash-looping because of crashes that we
     serving.backend.model.nowMs += DAY_MS;
     report(serving, { ...CRASH, attempt });
   }
-  for (const attempt of [5, 6, 7]) report(serving, { state: "rejected", reason: "image web:v1: timeout", attempt });
+  for (const attempt of [5, 6, 7])
+    report(serving, { state: "rejected", reason: "image web:v1: timeout", failureCause: "image_pull", attempt });
   report(serving, { attempt: 8, healthy: true });
   expect(await problemsOf(serving)).toEqual([]);
 });

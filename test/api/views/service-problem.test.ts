@@ -48,11 +48,23 @@ test("a service whose task waits on its node for a volume on hold has a problem"
 });
 
 test.each([
-  [{ state: "rejected", reason: "image web:v1 was not found" }, "change the service's image", "image"],
+  [
+    { state: "rejected", reason: "image web:v1 was not found", failureCause: "image_unknown" },
+    "change the service's image",
+    "image",
+  ],
   [{ state: "rejected", reason: "port 80/tcp is taken on n1" }, "cannot start the container", "container_start"],
-  [{ state: "rejected", reason: "iptables: No chain/target/match by that name." }, "restart docker", "container_start"],
+  [
+    { state: "rejected", reason: "iptables: No chain/target/match by that name.", failureCause: "container_runtime" },
+    "restart docker",
+    "container_start",
+  ],
   [{ state: "running", healthy: false, reason: "unhealthy: status 500" }, "health check", "health_check"],
-  [{ state: "preparing", attempt: 2, reason: "unhealthy: status 500" }, "health check", "health_check"],
+  [
+    { state: "preparing", attempt: 2, reason: "unhealthy: status 500", failureCause: "health_check" },
+    "health check",
+    "health_check",
+  ],
   [{ state: "running", healthy: true, reason: "nothing listens on port 81" }, "cannot be reached", "not_listening"],
   [{ state: "rejected", reason: "other words", failureCause: "image_pull" }, "change the service's image", "image"],
   [{ state: "failed", reason: "other words", failureCause: "health_check" }, "health check", "health_check"],
@@ -193,7 +205,13 @@ test.each([
   (_, ports, reason, cause) => {
     const model = deployed({ ports, restart: UNTIL_DONE });
     model.run(12_000);
-    changeStatus(model, { state: "complete", exitCode: 0, exhausted: true, reason });
+    changeStatus(model, {
+      state: "complete",
+      exitCode: 0,
+      exhausted: true,
+      reason,
+      ...(reason === STOPPED && { failureCause: "external_stop" }),
+    });
     expect(problemIn(model)?.cause).toBe(cause);
     if (cause === undefined) return;
     expect(problemIn(model)?.hint).toContain("davit service restart web");

@@ -222,11 +222,11 @@ describe("habits from Docker Compose", () => {
     const reading = Array.fromAsync(client.logs({ stack: "shop", follow: true, tail: 0 }, abort.signal)).catch(
       () => [],
     );
-    await until(() => tails.length === 2);
+    await until(() => tails.length === 1);
     await davit("restart");
     abort.abort();
     await reading;
-    // The first two requests find the end of the running task's log, and follow it from there.
-    expect(tails).toEqual(["1", "10000", null]);
+    // The first request follows the running task's log from its end.
+    expect(tails).toEqual(["10000", null]);
   });
 });

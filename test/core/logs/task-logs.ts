@@ -7,8 +7,8 @@ import { isInTimeRange, toLogTime } from "#core/logs/line-filter.ts";
 import { mergeLogs } from "#core/logs/merge-lines.ts";
 import { currentLogOf } from "#core/logs/select-logs.ts";
 import { type AttemptLog, type KeyedLogLine, logKey } from "#core/protocol/log-calls.ts";
-import type { NodeLogs } from "./node-logs.ts";
-import type { WorldModel } from "./world-model.ts";
+import type { NodeLogs } from "#test/fakes/node-logs.ts";
+import type { WorldModel } from "#test/fakes/world-model.ts";
 
 /** The log lines that a task's node returns, and an optional error that ends the stream. */
 export type LogsOf = (
