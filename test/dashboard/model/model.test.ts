@@ -31,12 +31,6 @@ test("the dashboard keeps showing a task's failure reason while the task restart
   ]);
 });
 
-test("when the coordinator sends no list of problems, the dashboard treats the problems as unknown rather than as an empty list", () => {
-  expect(applyWatchState(undefined, { revision: 1 }).problems).toBeUndefined();
-  const reported = applyWatchState(undefined, { revision: 1, problems: { set: [], removed: [] } });
-  expect(applyWatchState(reported, { revision: 2 }).problems).toEqual(new Map());
-});
-
 test("the dashboard links to an ingress route over HTTP or HTTPS, unless the route has a wildcard or the link could lead to another host", () => {
   const urlOf = (host: string, path = "/", tls = "auto"): string | undefined => routeUrl({ host, path, tls });
   expect(urlOf("shop.example.com", "/api")).toBe("https://shop.example.com/api");

@@ -118,7 +118,7 @@ export async function restoreProtection(
   const { node, isReplaced = false } = view.lostStandby ?? {};
   const standby = isReplaced ? joinedNodes.find(({ name }) => name === node) : undefined;
   if (standby !== undefined) await reinstallStandby(context, standby.name);
-  else if (hasReplaced && view?.isPaired === true)
+  else if (hasReplaced && view.isPaired)
     await waitUntilSettled(context, "the choice of a witness", () => true, printInfo);
 }
 

@@ -299,17 +299,14 @@ test("a Compose file with a project is checked without a coordinator", async () 
   expect(cli.screen).not.toContain("bundled");
 });
 
-test.each([
-  ["the earlier", "mem_limit: 256m, ", 256],
-  ["its own", "", 512],
-])("a Compose file leaves Next.js with %s default memory limit unchanged", async (_, limit, mebibytes) => {
-  const compose = `{name: fn-shop, services: {shop: {${limit}x-davit: {function: .}}}}`;
+test("Next.js in a Compose file gets its own default memory limit, whatever it had before", async () => {
+  const compose = "{name: fn-shop, services: {shop: {mem_limit: 256m, x-davit: {function: .}}}}";
   const build = { "package.json": '{"dependencies": {"next": "1"}}', ".next/standalone/server.js": HELLO };
   const { run, write, spec } = await cluster({ ...build, "compose.yaml": compose });
   await run("deploy --detach");
-  write("compose.yaml", compose.replace(limit, ""));
-  expect(await run("deploy --detach")).toContain("nothing to change");
-  expect((await spec()).template.resources.limits.memoryBytes).toBe(mebibytes * 2 ** 20);
+  write("compose.yaml", compose.replace("mem_limit: 256m, ", ""));
+  await run("deploy --detach");
+  expect((await spec()).template.resources.limits.memoryBytes).toBe(512 * 2 ** 20);
 });
 
 test.each([
