@@ -5,6 +5,7 @@ import { byName, compareText } from "#core/base/compare.ts";
 import { LIST_KINDS, type ListKind, listOf, recordsOf, restoreWaitOf } from "#core/model/lists.ts";
 import type { RecordKind } from "#core/model/records.ts";
 import { emptyState, findCluster, RECORD_KINDS, type State } from "#core/model/world.ts";
+import { withPresentShape } from "./0017_causes.ts";
 import { fromOldNames, toOldNames } from "./0017_names.ts";
 
 type Row = { readonly id: string };
@@ -43,7 +44,9 @@ const LIST_FIELDS: ReadonlySet<string> = new Set([
 ]);
 
 export function convert(old: Rows): Rows {
-  const rows = new Map(old.entries().map(([kind, all]) => [kind, all.map((row) => fromOldNames(kind, row))]));
+  const rows = new Map(
+    old.entries().map(([kind, all]) => [kind, all.map((row) => withPresentShape(kind, fromOldNames(kind, row)))]),
+  );
   const [cluster] = rows.get("cluster") ?? [];
   if (cluster === undefined) return rows;
   const fields = Object.entries(cluster).filter(([field]) => !LIST_FIELDS.has(field));

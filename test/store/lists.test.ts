@@ -128,6 +128,14 @@ test("a named config whose contents an earlier release has deleted is not taken 
   expect((await store.load()).state.namedConfig.size).toBe(0);
 });
 
+test("a record that has only a sentence for its cause gets the field", async () => {
+  const record = JSON.stringify({ id: "v", failed: { backup: { message: "run davit volume backup data --force" } } });
+  const store = await open(
+    oldDatabase({ id: "c" }, `INSERT INTO volume_backup (id, record) VALUES ('v', '${record}')`),
+  );
+  expect((await store.load()).state.volumeBackup.get("v")?.lastFailures?.backup?.cause).toBe("refused");
+});
+
 test("a standby reads its keys in their present shape before its database is migrated", async () => {
   const key = `INSERT INTO cluster_key (id, record) VALUES ('cluster', '{"id":"cluster","sealedPrivateKey":"k"}')`;
   const dataDir = oldDatabase({ id: "c" }, `${key}; INSERT INTO pair VALUES (1, 0, '{}')`);

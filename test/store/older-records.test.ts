@@ -1,7 +1,7 @@
 // Tests that records which have only a sentence get the field that the rules read.
 
 import { expect, test } from "vitest";
-import { withPresentShape } from "#migrations/older-records.ts";
+import { withPresentShape } from "#migrations/0017_causes.ts";
 
 /** Also checks that converting again changes nothing. */
 function converted(kind: string, record: object): object {
