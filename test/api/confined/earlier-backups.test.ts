@@ -5,6 +5,7 @@ import { checkForeignBackups } from "#core/backups/ownership.ts";
 import { asId } from "#core/base/ids.ts";
 import { unclaimedVolume } from "#core/commands/backups/backup-sources.ts";
 import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
+import { withPresentShape } from "#migrations/0017_causes.ts";
 import { grant, setUp } from "./set-up.ts";
 
 test.each(["a cause", "only a text"])(
@@ -20,7 +21,8 @@ test.each(["a cause", "only a text"])(
           ? { message: `run davit volume restore ${name}`, hasEarlierBackups: true as const }
           : { message };
       volume.set(id, { ...unclaimedVolume(name, id, 0), stack, index: 1 });
-      volumeBackup.set(id, { id, repository: "/b", lastFailures: { backup: { atMs: 0, ...text, cause: "refused" } } });
+      const lastFailures = { backup: { atMs: 0, ...text, cause: "refused" as const } };
+      volumeBackup.set(id, withPresentShape("volumeBackup", { id, repository: "/b", lastFailures }));
     }
     serving.backend.notifyChange();
     const advised = async () =>
