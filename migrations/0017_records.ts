@@ -62,7 +62,7 @@ function listsIn(cluster: OldLists, configFiles: ReadonlySet<string>): Readonly<
   return {
     ...(plain as Record<keyof typeof FIELDS, readonly never[]>),
     // Releases that did not know named configs have deleted their contents.
-    namedConfig: namedConfigs.filter(({ file }) => configFiles.has(file)),
+    namedConfig: namedConfigs.filter(({ file }: { readonly file: string }) => configFiles.has(file)),
     restoreWait: nodeNames === undefined ? [] : [{ nodeNames, deadNodeIds }],
     functionRuntimes: Object.entries(RUNTIME_FIELDS).flatMap(([group, field]) =>
       cluster[field] === undefined ? [] : { group, runtimes: cluster[field] },

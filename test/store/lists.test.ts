@@ -14,12 +14,12 @@ import { commitOf } from "./contract.ts";
 import { newDir, open } from "./scratch-store.ts";
 
 const grants = fc.uniqueArray(
-  fc.record({ stack: fc.constantFrom(..."abcdef"), grants: fc.subarray(["privileged", "port=80"]) }),
+  fc.record({ stack: fc.constantFrom("a", "b", "c", "d", "e", "f"), grants: fc.subarray(["privileged", "port=80"]) }),
   { selector: ({ stack }) => stack },
 );
 
-test("a replaced list has exactly the new entries in their order, and replacing it again changes nothing", () => {
-  fc.assert(
+test("a replaced list has exactly the new entries in their order, and replacing it again changes nothing", async () => {
+  await fc.assert(
     fc.property(grants, grants, (before, after) => {
       const state = emptyState();
       setList(state, "stackGrants", before);

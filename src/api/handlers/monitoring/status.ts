@@ -13,7 +13,7 @@ import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
 import { addDataHostCommand } from "#core/facts/volumes/add-again.ts";
 import { listOf } from "#core/model/lists.ts";
 import { matchesStack } from "#core/model/services/stack-name.ts";
-import { findCluster, versionKey } from "#core/model/world.ts";
+import { findCluster, type State, versionKey } from "#core/model/world.ts";
 import { causingNodeOf } from "#core/problems/causing-node.ts";
 import { pushShortfallBytes } from "#core/problems/coordinator.ts";
 import { dataRollbackProblems } from "#core/problems/data-rollbacks.ts";
@@ -123,13 +123,7 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     ownNodeId: deps.backend.ownNodeId?.(),
     connectedNodeIds: new Set([...world.presence].flatMap(([id, presence]) => (presence === "ready" ? id : []))),
     coordinatorPauseOf: (nodeId) => coordinatorPauses.get(nodeId),
-    serviceRecords: [...world.state.service.values()].map((service) => ({
-      service,
-      version: currentVersion(world.state, service),
-      previousImage: world.state.serviceVersion.get(versionKey(service.id, service.previousVersion ?? 0))?.spec.template
-        .container.image,
-      failedTaskId: failedTaskOfRollback(world.state, service)?.id,
-    })),
+    serviceRecords: serviceRecordsOf(world.state),
     routeErrors: deps.backend.usage?.routeErrors(),
     placementProblems: [
       ...placementProblems(world, deps.backend.nowMs()),
@@ -154,4 +148,14 @@ export function allowedStackOf({ backend }: ApiDependencies, actor: Actor): stri
 
 export function isProblemVisible({ subject }: contract.ClusterProblem, stackLimit: string | undefined): boolean {
   return stackLimit === undefined || matchesStack(stackLimit, subject.stack);
+}
+
+function serviceRecordsOf(state: State): ClusterViews["serviceRecords"] {
+  return [...state.service.values()].map((service) => ({
+    service,
+    version: currentVersion(state, service),
+    previousImage: state.serviceVersion.get(versionKey(service.id, service.previousVersion ?? 0))?.spec.template
+      .container.image,
+    failedTaskId: failedTaskOfRollback(state, service)?.id,
+  }));
 }
