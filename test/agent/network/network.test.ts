@@ -176,6 +176,9 @@ describe("peers of a node", () => {
   });
 });
 
+/** An outdated agent gets its routes as plain frames, which a test can read. */
+const WITHOUT_PACKING = PREVIOUS_RELEASE.protocol - 1;
+
 describe("routes on a node", () => {
   test("a node applies its network configuration before it starts a container, and then acknowledges the configuration's revision", async () => {
     const part = new RecordingController("firewall");
@@ -311,7 +314,7 @@ describe("routes on a node", () => {
   });
 
   test("on connecting, the agent reports the version of its network configuration, so the coordinator sends only the differences", async () => {
-    const { world, side } = await startAgent([new RecordingController("firewall")]);
+    const { world, side } = await startAgent([new RecordingController("firewall")], undefined, WITHOUT_PACKING);
     await connect(world, side);
     await world.stop();
     await world.start();
@@ -327,7 +330,7 @@ describe("routes on a node", () => {
 
 describe("the transfer of routes", () => {
   test.each([
-    [PREVIOUS_RELEASE.protocol - 1, false],
+    [WITHOUT_PACKING, false],
     [PREVIOUS_RELEASE.protocol, true],
   ])("an agent with protocol %i gets the coordinator's routes, packed: %s", async (protocol, isPacked) => {
     const { world, side } = await startAgent([new RecordingController("firewall")], undefined, protocol);
@@ -341,7 +344,7 @@ describe("the transfer of routes", () => {
 
   test("a large network configuration is sent in chunks, with heartbeats in between, and is applied as a whole", async () => {
     const part = new RecordingController("firewall");
-    const { world, side } = await startAgent([part]);
+    const { world, side } = await startAgent([part], undefined, WITHOUT_PACKING);
     const names = Array.from({ length: 400 }, (_, at) => `service-${String(at).padStart(3, "0")}`);
     side.routes = routesOf({
       mesh: MESH,

@@ -45,10 +45,10 @@ test("a node that was away for two releases keeps its containers, and gets its u
   const stdin = JSON.stringify({ services: { db }, volumes: { data: {} } });
   await must(old, ["deploy", "-f", "-", "--name", "shop"], { stdin });
   const before = await containers(["n2"]);
-  await lab.on("n2", "systemctl kill -s STOP davit-agent");
+  await lab.cut("n2");
   await waitUntil("n2 is lost", 120_000, async () => (await must(old, ["node", "ls", "--json"])).includes('"lost"'));
   await upgradeInSteps();
-  await lab.on("n2", "systemctl kill -s CONT davit-agent");
+  await lab.heal();
   await waitUntil("status names the outdated agent", 120_000, async () =>
     (await davit(BINARY, ["status", "--json"])).stdout.includes("gets no new tasks"),
   );
