@@ -35,7 +35,7 @@ export async function emptyAndRefuseBackup(cluster: HistoryCluster): Promise<str
   const id = asId<"volume">(cluster.view().id);
   cluster.disk("n1").put(stagingName("incoming", id), []);
   await cluster.run(importVolume({ ref: "data", worldOf: cluster.worldOf }));
-  const lastFailures = { backup: { atMs: 0, message: emptyVolumeErrorMessage("data") } };
+  const lastFailures = { backup: { atMs: 0, message: emptyVolumeErrorMessage("data"), cause: "refused" as const } };
   cluster.shop.world.state.volumeBackup.set(id, { id, repository: "/mnt", lastFailures });
   return [...cluster.disk("n1").entries.keys()].find((name) => name.includes("replaced")) ?? "";
 }
