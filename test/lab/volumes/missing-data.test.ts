@@ -120,6 +120,17 @@ test("old files under a mount point do not pass for the data, unless their owner
   await untilStatus(cluster, /^(?!.*_db)/);
 }, 600_000);
 
+test("data that its owner copies to a new disk, and then to a larger one, starts without a question", async () => {
+  for (const size of ["small", "large"]) {
+    for (const project of projects) await project.must("davit stop");
+    const move = ({ name, disk }: (typeof CASES)[number]) =>
+      `cp -a ${disk} /srv/${name}-${size} && (umount ${disk} || true) && mount --bind /srv/${name}-${size} ${disk}`;
+    await lab.on("n2", CASES.map(move).join(" && "));
+    for (const project of projects) await project.must("davit start");
+    for (const project of projects) await expectRows(project);
+  }
+}, 600_000);
+
 test("on a reinstalled host, databases wait until the printed remedies bring their rows back", async () => {
   const [below, at, named, , local] = projects;
   if (!below || !at || !named || !local) return expect.fail("no projects");
