@@ -37,20 +37,13 @@ export function excuseAttempts(
  */
 export function restartMonitoring(
   builder: PlanBuilder,
-  { tasks }: ServiceSnapshot,
   rollout: Rollout,
-  { done }: SlotProgress,
+  { failed, outdated, preparing, updating }: SlotProgress,
 ): boolean {
-  // A slot that another task serves, as during a move, would end the restarted rollout at once.
-  const served = new Set(done.flatMap(({ active }) => active.map(({ record }) => record.id)));
-  const down = tasks.filter(
-    (task) =>
-      !served.has(task.record.id) &&
-      task.isActive &&
-      task.isCurrent &&
-      !isHealthyOrCompleted(task) &&
-      failedAttempts(task.status) > 0,
-  );
+  // A slot that another task serves, or whose node is away, would end the restarted rollout at once.
+  const down = [...failed, ...outdated, ...preparing, ...updating]
+    .flatMap(({ active }) => active)
+    .filter((task) => task.isCurrent && !isHealthyOrCompleted(task) && failedAttempts(task.status) > 0);
   if (down.length === 0) return false;
   const isExcused = down.some(({ record, hasFailed }) => record.excusedAttempts !== undefined && !hasFailed);
   if (!isExcused && rollout.fromVersion !== undefined) return false;

@@ -68,7 +68,7 @@ export function planRollout(
       advanceRollout(builder, snapshot, rollout, policy, progress);
       return;
     case "watching":
-      if (restartMonitoring(builder, snapshot, rollout, progress)) return;
+      if (restartMonitoring(builder, rollout, progress)) return;
       if (!updateRemainingSlots(builder, snapshot, policy, progress))
         finishMonitoring(builder, snapshot, rollout, policy);
       return;

@@ -203,6 +203,19 @@ test("the monitor time of a first version begins again after a crash", () => {
   expect(world.state.rollout.get("web")?.state).toBe("updating");
 });
 
+test("a crashed task on a node that is away does not restart the monitor time again and again", () => {
+  const world = new WorldModel();
+  world.node("n1");
+  world.node("n2");
+  world.deploy("web", { kind: "global" }, template());
+  while (world.state.rollout.get("web")?.state !== "watching") world.run(500);
+  const [{ id, nodeId } = expect.fail("no task")] = world.live("web");
+  world.status(id, { state: "failed", exitCode: 1 });
+  world.lose(nodeId ?? expect.fail("no node"));
+  world.planUntilIdle();
+  expect([world.state.rollout.get("web")?.state, world.plan()]).toEqual(["watching", []]);
+});
+
 describe("the gap for connections", () => {
   function stopping(spec: Partial<ServiceSpec> = {}, ports?: readonly number[]) {
     const site = shop(spec, { order: "stop-first" }, ports);
