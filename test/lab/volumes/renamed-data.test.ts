@@ -140,7 +140,7 @@ test("a new volume with backups in the cluster's repository is a danger, unless 
   await coordinator.stop();
   const { Database } = await import("bun:sqlite");
   const database = new Database(`${coordinator.dataDir}/davit.db`);
-  database.run("update cluster set record = json_remove(record, '$.deletedVolumeNames')");
+  database.run("delete from deleted_volume");
   database.close();
   await coordinator.start();
   await coordinator.untilConnected();
