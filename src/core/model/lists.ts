@@ -109,7 +109,7 @@ const KEYS: { readonly [Kind in ListKind]: (entry: ListEntries[Kind]) => string 
   imageVolumePin: ({ serviceId, slot, nodeId }) => `${serviceId} ${slot > 0 ? slot : nodeId}`,
   knownFolder: ({ nodeId, path }) => `${nodeId} ${path}`,
   formerMounts: ({ stack, service }) => `${stack} ${service}`,
-  keptHostname: ({ service, replica }) => `${service} ${replica}`,
+  keptHostname: ({ service, replica }) => keptHostnameKey(service, replica),
 };
 
 export type ListKind = keyof ListEntries;
@@ -175,4 +175,8 @@ export function replaceList<Kind extends ListKind>(
 
 export function restoreWaitOf(state: Lists<"restoreWait">): RestoreWait | undefined {
   return listOf(state, "restoreWait")[0];
+}
+
+export function keptHostnameKey(service: string, replica: string): string {
+  return `${service} ${replica}`;
 }

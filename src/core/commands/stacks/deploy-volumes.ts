@@ -303,7 +303,7 @@ function limitDeletionToCreatedVolumes(change: Change): Change {
   return { ...change, record: { ...change.record, targets } };
 }
 
-/** Removes a volume together with its stack. Returns warnings about data that cannot be deleted. */
+/** Removes a volume together with its stack. Returns a warning if its data stays without its backups. */
 export function removeStackVolume(deploy: DeployContext, volume: Volume): readonly string[] {
   const mountingService = findMountingServiceOutsideStack(deploy, volume);
   if (mountingService !== undefined) {

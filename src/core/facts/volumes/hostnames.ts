@@ -3,7 +3,7 @@
 // even the cluster. A replica that already ran under another name keeps that one. Pure.
 
 import type { LastingHostname } from "../../model/assignments.ts";
-import type { KeptHostname } from "../../model/lists.ts";
+import { type KeptHostname, keptHostnameKey } from "../../model/lists.ts";
 import type { Task } from "../../model/records.ts";
 import { isProgram } from "../../model/services/program.ts";
 import { type ContainerSpec, isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
@@ -39,7 +39,7 @@ export function replicaOf(state: State, { slot, nodeId }: Task): string {
 }
 
 export function findKeptHostname(state: State, service: string, replica: string): KeptHostname | undefined {
-  return state.keptHostname.get(`${service} ${replica}`)?.entry;
+  return state.keptHostname.get(keptHostnameKey(service, replica))?.entry;
 }
 
 /** Returns the name that a container gets whose image declares these paths with VOLUME. */

@@ -10,7 +10,6 @@ import { DavitError } from "#core/base/errors.ts";
 import { isFolderGone } from "#core/model/volumes/known-folder.ts";
 import { type InPlaceRestore, isHostPath } from "#core/protocol/cluster-backup-calls.ts";
 import { writeDurably } from "../../os/disk.ts";
-import { inspectFolder } from "../base/inspect-folder.ts";
 import { KnownMounts } from "../base/known-mounts.ts";
 import type { OperationContext, VolumeOperation } from "../base/operation.ts";
 import { runProgramOrThrow } from "../base/program.ts";
@@ -33,8 +32,7 @@ type NodeRestic = Restic<OperationContext & BackupOperationDeps>;
 export const inspectData: VolumeOperation<"inspectData"> = async (context, { source, knownFolders = {} }) => {
   const mounts = new KnownMounts(context.stateDir);
   for (const [path, directory] of Object.entries(knownFolders))
-    if (isFolderGone(directory, await inspectFolder(path)) || (await mounts.findMissing(path)) !== undefined)
-      return { kind: "missing", goneFolder: path };
+    if (isFolderGone(directory, await mounts.inspect(path))) return { kind: "missing", goneFolder: path };
   const exists = isHostPath(source) ? existsSync(source) : (await context.volumes.inspect(source)) !== undefined;
   if (!exists) return { kind: "missing" };
   const path = await sourcePathOf(context, source);

@@ -33,9 +33,14 @@ export class KnownMounts {
     this.#records = new Map(parseRecords(readIfExistsSync(this.#file)));
   }
 
+  /** Inspects a folder, and remembers nothing. */
+  async inspect(path: string): Promise<FolderFacts> {
+    return (await this.#look(path)).facts;
+  }
+
   /** Returns the mount point of the folder's disk, if the path now shows the files that lie under it. */
   async findMissing(path: string): Promise<string | undefined> {
-    return this.#records.has(path) ? (await this.#look(path)).facts.missingMount : undefined;
+    return this.#records.has(path) ? (await this.inspect(path)).missingMount : undefined;
   }
 
   /** Inspects a folder, and remembers its mount unless that is missing. */
