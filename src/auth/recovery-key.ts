@@ -39,7 +39,7 @@ export function parseRecoveryKey(input: string): string {
     "invalid_input",
     "this is not a recovery key: a recovery key has five groups of five letters and digits",
     {
-      hint: "it is the one that davit recovery-key printed",
+      hint: "it is the one that `davit recovery-key` printed",
     },
   );
 }
@@ -115,7 +115,7 @@ function damagedBackupError(cause?: unknown): DavitError {
     "invalid_input",
     "cannot open the copy: it is damaged, or not a copy of a coordinator's state",
     {
-      hint: "use the copy that another node stores, or a file that davit backup created",
+      hint: "use the copy that another node stores, or a file that `davit backup` created",
       cause,
     },
   );

@@ -285,7 +285,7 @@ async function* streamProgressOfBatch(
   }
   if (signal?.aborted !== true)
     throw new DavitError("unavailable", "the coordinator closed the connection too early", {
-      hint: "changes that have already started will continue. See them with davit service ls",
+      hint: "changes that have already started will continue. See them with `davit service ls`",
     });
 }
 

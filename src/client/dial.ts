@@ -53,7 +53,7 @@ export async function dialWithin(
     "timeout",
     `the SSH server at ${target.displayAddress} has not answered within ${limitMs / 1_000} s`,
     {
-      hint: "check whether the host is down or overloaded, and see the log of its SSH server (journalctl -u ssh)",
+      hint: "check whether the host is down or overloaded, and see the log of its SSH server (`journalctl -u ssh`)",
     },
   );
 }

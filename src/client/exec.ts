@@ -84,7 +84,7 @@ export async function openExec(
       if (!(error instanceof DavitError) || error.code !== "timeout") throw error;
       // The coordinator answers only after the task's node has, so the silence may be that node's.
       throw new DavitError("timeout", `${errorPrefix}: the task's node or the coordinator does not answer`, {
-        hint: "see davit node ls. An edge node whose link is down counts as ready until it misses a heartbeat",
+        hint: "see `davit node ls`. An edge node whose link is down counts as ready until it misses a heartbeat",
         cause: error,
       });
     });
@@ -202,7 +202,7 @@ class ExecFrameHandler {
         "unavailable",
         `the connection closed before the command finished${reason === "" ? "" : `: ${reason}`}`,
         {
-          hint: "after 'davit exec', the command may still be running in its container. After 'davit run', davit stops the container",
+          hint: "after `davit exec`, the command may still be running in its container. After `davit run`, davit stops the container",
         },
       ),
     );

@@ -11,7 +11,7 @@ export class NotReachedError extends NoAnswerError {}
 
 /** For a request that changes something. Repeating it blindly can do harm, as with a rollback. */
 export const UNKNOWN_OUTCOME_HINT =
-  "the request may or may not have been accepted. If it was, the change goes on in the cluster: look at davit events and davit status before you run the command again";
+  "the request may or may not have been accepted. If it was, the change goes on in the cluster: look at `davit events` and `davit status` before you run the command again";
 
 export function errorFromResponse(status: number, body: string): DavitError {
   try {

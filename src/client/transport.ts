@@ -131,7 +131,7 @@ function withUnknownOutcome({ method, path, archive }: ApiRequest, error: unknow
 
 async function sendNodeRequest(request: PreparedRequest): Promise<RawResponse> {
   const { headersTimeoutMs: timeoutMs = NODE_TIMEOUT_MS, nodeNoticeAfterMs, onWait } = request.options;
-  const notice = `waiting up to ${timeoutMs / 1_000} s for the node to answer; its link may be slow or down (see davit node ls) …`;
+  const notice = `waiting up to ${timeoutMs / 1_000} s for the node to answer; its link may be slow or down (see \`davit node ls\`) …`;
   const timer = setTimeout(() => onWait?.(notice), nodeNoticeAfterMs ?? DEFAULT_NODE_NOTICE_AFTER_MS);
   try {
     return await sendRequest({ ...request, timeoutMs });
@@ -334,10 +334,10 @@ function unreachableError(target: ClientTarget, reason: string, code: "unavailab
   const [known, explanation = reason, hint] = KNOWN_ERRORS.find(([text]) => reason.includes(text)) ?? [];
   const defaultHint =
     target.kind === "url"
-      ? "check the address, and that the coordinator runs there (davit up --listen)"
+      ? "check the address, and that the coordinator runs there (`davit up --listen`)"
       : addressOf(target).startsWith("ssh+token://")
-        ? "try again, and ask an admin whether the coordinator runs, and whether davit relay needs --to"
-        : "start the coordinator: sudo systemctl start davit if it is installed as a service, or else davit up; if it runs on another machine, set DAVIT_HOST. To set up a cluster: davit init USER@HOST";
+        ? "try again, and ask an admin whether the coordinator runs, and whether `davit relay` needs --to"
+        : "start the coordinator: `sudo systemctl start davit` if it is installed as a service, or else `davit up`; if it runs on another machine, set DAVIT_HOST. To set up a cluster: `davit init USER@HOST`";
   const ErrorClass = known === undefined ? NoAnswerError : NotReachedError;
   return new ErrorClass(code, `the coordinator does not answer at ${addressOf(target)}: ${explanation}`, {
     hint: hint ?? (target.kind === "socket" ? target.startHint : undefined) ?? defaultHint,
@@ -347,8 +347,8 @@ function unreachableError(target: ClientTarget, reason: string, code: "unavailab
 /** Errors that come before a request is delivered: the text to match, a plain explanation, and an optional hint. */
 const KNOWN_ERRORS: readonly (readonly [errorText: string, explanation: string, hint?: string])[] = [
   [
-    "davit relay ended with code 127",
-    "davit relay was not found there",
+    "`davit relay` ended with code 127",
+    "`davit relay` was not found there",
     "ask an admin to put davit into the PATH of that SSH user",
   ],
   [

@@ -208,14 +208,14 @@ function nodeOfTask(input: BackendInput, id: TaskId): Node {
       "unavailable",
       `cannot reach task ${id}: it has no node yet: ${task.waitReason ?? "it is pending"}`,
       {
-        hint: "see what it waits for: davit service ps SERVICE",
+        hint: "see what it waits for: `davit service ps SERVICE`",
       },
     );
   }
   const node = nodeOf(input, task.nodeId);
   if (isOfflineEdgeNode(input.coordinator.worldOf(input.queue.state), node.id))
     throw new DavitError("unavailable", `cannot reach task ${id}: its node ${node.name} is offline`, {
-      hint: "try again when davit node ls shows the node as ready. davit status says what to check",
+      hint: "try again when `davit node ls` shows the node as ready. `davit status` says what to check",
     });
   return node;
 }

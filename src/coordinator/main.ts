@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { type ApiServer, serveApi, type ServeOptions } from "#api/serve.ts";
 import { decrypt } from "#auth/encryption.ts";
 import { createVerifier } from "#auth/verifier.ts";
+import { withBareDavitCommands } from "#core/base/commands-in-text.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { parseCidr, renderCidr } from "#core/base/ip-address.ts";
 import { findIgnoredSettings } from "#core/commands/checks/ignored-settings.ts";
@@ -63,7 +64,7 @@ export async function runCoordinator(argv: readonly string[], restoreFrom: Resto
     return code === 0 ? await serve(options) : code;
   } catch (error) {
     const hint = error instanceof DavitError && error.hint !== undefined ? `\n  hint: ${error.hint}` : "";
-    process.stderr.write(`davit: ${reasonOf(error)}${hint}\n`);
+    process.stderr.write(withBareDavitCommands(`davit: ${reasonOf(error)}${hint}\n`));
     return error instanceof DavitError && error.code === "invalid_input" ? 2 : 1;
   }
 }
@@ -243,8 +244,8 @@ function makeDataDir(dataDir: string): void {
 
 /** Prints a new recovery key only on a terminal, because logs are stored and read by others. */
 function printNewRecoveryKey(log: Log, { text, isNew }: RecoveryKey): void {
-  if (isNew && process.stderr.isTTY) process.stderr.write(`${describeRecoveryKey(text)}\n`);
-  else if (isNew) log.info("print the recovery key with davit recovery-key, and keep it outside of the cluster");
+  if (isNew && process.stderr.isTTY) process.stderr.write(withBareDavitCommands(`${describeRecoveryKey(text)}\n`));
+  else if (isNew) log.info("print the recovery key with `davit recovery-key`, and keep it outside of the cluster");
 }
 
 function logStartup(log: Log, options: UpOptions, state: State, epoch: number): void {

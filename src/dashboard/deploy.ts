@@ -55,7 +55,8 @@ export async function deployUpload(
     ).catch((error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)));
   const plan = await putStack(true);
   const buildWarnings = builds.map(
-    ({ service }) => `${service}: the dashboard builds nothing, and uses the image of the last davit deploy --build`,
+    ({ service }) =>
+      `${service}: the dashboard builds nothing, and uses the image of the last \`davit deploy --build\``,
   );
   if (upload.confirmed === undefined)
     return {

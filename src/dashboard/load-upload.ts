@@ -15,8 +15,8 @@ import type { ComposeUpload } from "./protocol.ts";
 /** The virtual directory that contains the uploaded files. */
 const UPLOAD_DIRECTORY = "/upload";
 const NOT_UPLOADED_MESSAGE =
-  "the dashboard reads nothing on this machine. Add the file under 'More files', or use davit deploy for folders";
-export const NEEDS_PROGRAM_MESSAGE = "needs a program on this machine, and the dashboard runs none: use davit deploy";
+  "the dashboard reads nothing on this machine. Add the file under 'More files', or use `davit deploy` for folders";
+export const NEEDS_PROGRAM_MESSAGE = "needs a program on this machine, and the dashboard runs none: use `davit deploy`";
 
 /** Throws `invalid_input` for a bad name or bad variables. The result has the problems of the file. */
 export function loadUpload({ name, compose, variables, files }: ComposeUpload, nextRunTime: NextRunTime): LoadResult {

@@ -33,9 +33,10 @@ const FIRST_MINOR_VERSION_WITH_NEW_FIELDS = 46;
 /** A message lists at most this many problems of a specification. */
 const MAX_DETAILS = 20;
 
-const CONTAINER_HINT = "use davit ps, davit exec, davit run, davit logs or davit cp, or run docker on the node";
+const CONTAINER_HINT =
+  "use `davit ps`, `davit exec`, `davit run`, `davit logs` or `davit cp`, or run docker on the node";
 const IMAGE_HINT =
-  "build with your own Docker. Then push to a registry, or use davit image push or davit deploy --build";
+  "build with your own Docker. Then push to a registry, or use `davit image push` or `davit deploy --build`";
 
 /** Hints for the routes that davit does not serve, by the first segment of the request's path. */
 const HINTS: ReadonlyMap<string, string> = new Map([
@@ -46,11 +47,11 @@ const HINTS: ReadonlyMap<string, string> = new Map([
   ["build", IMAGE_HINT],
   ["session", IMAGE_HINT],
   ["grpc", IMAGE_HINT],
-  ["auth", "save the cluster's login with davit registry login"],
-  ["volumes", "use davit volume"],
+  ["auth", "save the cluster's login with `davit registry login`"],
+  ["volumes", "use `davit volume`"],
   ["plugins", "install plugins on each node with its own Docker"],
-  ["system", "use davit status, davit top or davit volume ls"],
-  ["swarm", "use davit up, davit node add, davit node rm and davit standby add. A cluster needs no join token"],
+  ["system", "use `davit status`, `davit top` or `davit volume ls`"],
+  ["swarm", "use `davit up`, `davit node add`, `davit node rm` and `davit standby add`. A cluster needs no join token"],
   ["networks", "change a service's networks with docker service update, and remove networks by name"],
 ]);
 
@@ -134,7 +135,7 @@ async function readBody({ body }: Request): Promise<unknown> {
  * kind of object in turn, and continues only after a 404.
  */
 function refusal(method: string, path: string, noun: string): Response {
-  const hint = HINTS.get(noun) ?? "davit help docker-cli lists what works";
+  const hint = HINTS.get(noun) ?? "`davit help docker-cli` lists what works";
   const isLookup = method === "GET" && /^\/((containers|images|plugins)\/.+\/json|volumes\/[^/]+)$/.test(path);
   const message = `davit does not serve ${method} ${path.slice(0, 200)}\nhint: ${hint}`;
   return Response.json({ message }, { status: isLookup ? 404 : 400 });
@@ -147,15 +148,16 @@ const STACK_LABEL_HINT =
 
 /** The davit commands that can agree to the dangers of a request, by its method and path. */
 const CONSENTING_COMMANDS: readonly (readonly [RegExp, string])[] = [
-  [/^DELETE .*\/services\//, "davit service rm --yes NAME, or davit stack rm NAME for a whole stack"],
-  [/^DELETE .*\/nodes\//, "davit node rm --yes NAME"],
-  [/^POST .*\/nodes\//, "davit node drain --yes NAME"],
-  [/[?&]rollback=previous/, "davit service rollback --yes NAME"],
-  [/\/services\/[^/]+\/update/, "davit deploy, davit scale or davit service update, with --yes"],
+  [/^DELETE .*\/services\//, "`davit service rm --yes NAME`, or `davit stack rm NAME` for a whole stack"],
+  [/^DELETE .*\/nodes\//, "`davit node rm --yes NAME`"],
+  [/^POST .*\/nodes\//, "`davit node drain --yes NAME`"],
+  [/[?&]rollback=previous/, "`davit service rollback --yes NAME`"],
+  [/\/services\/[^/]+\/update/, "`davit deploy`, `davit scale` or `davit service update`, with --yes"],
 ];
 
 function consentHint(dangers: readonly Danger[], { method, url }: Request): string {
-  const [, command = "davit deploy --yes"] = CONSENTING_COMMANDS.find(([rule]) => rule.test(`${method} ${url}`)) ?? [];
+  const [, command = "`davit deploy --yes`"] =
+    CONSENTING_COMMANDS.find(([rule]) => rule.test(`${method} ${url}`)) ?? [];
   const remedies = [...new Set(dangers.map(({ hint }) => hint))].join("\nhint: ");
   return `${remedies}\nhint: the docker command cannot agree to a danger. To go on anyway, use ${command}`;
 }

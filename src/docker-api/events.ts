@@ -26,7 +26,10 @@ export const EVENT_HANDLERS: Handlers = {
     const filters = parseFilters(query, Object.keys(FILTERS));
     const otherType = filters.get("type")?.find((type) => !TYPES.includes(type));
     if (otherType !== undefined)
-      throw unsupported(`events of the type ${quote(otherType)}`, "davit events shows the events of tasks and volumes");
+      throw unsupported(
+        `events of the type ${quote(otherType)}`,
+        "`davit events` shows the events of tasks and volumes",
+      );
     const [sinceMs, untilMs = Infinity] = [timeOf(query, "since"), timeOf(query, "until")];
     // A wrong token or a coordinator that is down must be an error, not an empty stream.
     await client("GET /v1/version");

@@ -58,7 +58,7 @@ function volumeNameOf({ Source, Target = "" }: SwarmMount, service: string): str
   if (Source?.includes("{{") === true)
     throw unsupported(
       `placeholders in the name of the volume ${quote(Source)}`,
-      "set x-davit.per_replica on the volume in a Compose file, and run davit deploy",
+      "set x-davit.per_replica on the volume in a Compose file, and run `davit deploy`",
     );
   return Source || `${service}${cleanPath(Target).replaceAll(/[^a-zA-Z0-9_.-]+/g, "-")}`;
 }

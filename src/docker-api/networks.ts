@@ -45,7 +45,7 @@ export const NETWORK_HANDLERS: Handlers = {
     if (name === HOST.name) throw new DavitError("already_exists", `network with name ${name} already exists`);
     const body = { name, internal, needsEncryption: encrypted !== undefined, ...splitStackLabel(Labels) };
     const { id } = await client("POST /v1/networks", { body });
-    const Warning = Attachable === true ? "containers outside davit cannot join its networks: use davit run" : "";
+    const Warning = Attachable === true ? "containers outside davit cannot join its networks: use `davit run`" : "";
     return created({ Id: id, Warning });
   },
   "DELETE /networks/{ref}": async (request) => {

@@ -52,7 +52,7 @@ export const NODE_HANDLERS: Handlers = {
     // Scripts rely on this refusal of Swarm. davit's own command would uninstall a node that works.
     if (!isDown && !isSet(request.query, "force"))
       throw new DavitError("conflict", `node ${node.name} is not down and can't be removed`, {
-        hint: `to move its tasks and uninstall davit from it: davit node rm ${node.name}`,
+        hint: `to move its tasks and uninstall davit from it: \`davit node rm ${node.name}\``,
       });
     await request.client.removeNode(node.id, { force: true }, () => undefined);
     return empty(200);

@@ -12,7 +12,7 @@ const file = fields({ Name: text, UID: text, GID: text, Mode: count });
 
 const WINDOWS_ONLY = "remove it: davit runs only Linux containers";
 const WHOLE_MOUNT = "remove it: a bind mount includes the mounts below it";
-const OWN_ADDRESSES = "remove it: davit assigns IPv4 addresses from the pool that davit up --address-pool sets";
+const OWN_ADDRESSES = "remove it: davit assigns IPv4 addresses from the pool that `davit up --address-pool` sets";
 
 const mount = fields({
   Type: oneOf("bind", "volume", "tmpfs"),
@@ -45,7 +45,7 @@ const container = fields({
   Groups: texts,
   Privileges: fields({
     CredentialSpec: refused(WINDOWS_ONLY),
-    SELinuxContext: refused("set security_opt in a Compose file, and run davit deploy"),
+    SELinuxContext: refused("set security_opt in a Compose file, and run `davit deploy`"),
     Seccomp: fields({ Mode: oneOf("default", "unconfined"), Profile: refused("use the default profile") }),
     AppArmor: fields({ Mode: oneOf("default", "disabled") }),
     NoNewPrivileges: flag,
@@ -89,7 +89,7 @@ const networks = listOf(
 const task = fields({
   ContainerSpec: container,
   PluginSpec: refused("install the plugin on each node with its own Docker"),
-  NetworkAttachmentSpec: refused("containers outside davit cannot join its networks: use davit run"),
+  NetworkAttachmentSpec: refused("containers outside davit cannot join its networks: use `davit run`"),
   Runtime: refused("davit runs only containers", "container"),
   Resources: fields({
     Limits: fields({ NanoCPUs: count, MemoryBytes: count, Pids: integer(-1, Number.MAX_SAFE_INTEGER) }),
@@ -179,7 +179,7 @@ const data = fields({
 });
 
 const node = fields({
-  Name: refused("rename a node with davit node update"),
+  Name: refused("rename a node with `davit node update`"),
   Labels: textMap,
   Role: oneOf("manager", "worker"),
   Availability: oneOf("active", "pause", "drain"),

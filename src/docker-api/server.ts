@@ -30,7 +30,7 @@ export async function serveDockerApi(path: string, options: DockerApiOptions): P
     };
   } catch (cause) {
     throw new DavitError("invalid_input", `cannot listen on ${path}: ${reasonOf(cause)}`, {
-      hint: "choose another path with davit docker serve --socket PATH",
+      hint: "choose another path with `davit docker serve --socket PATH`",
       cause,
     });
   }

@@ -156,7 +156,7 @@ async function checkRegistryLogin({ client, headers }: DockerRequest, spec: Serv
   if (logins?.every(({ host }) => host !== registry) === true)
     throw unsupported(
       `--with-registry-auth for ${registry}, because the cluster has no login for it`,
-      `save one with davit registry login ${registry}, or leave out the flag if the image is public`,
+      `save one with \`davit registry login ${registry}\`, or leave out the flag if the image is public`,
     );
   return [`nodes pull from ${registry} with the cluster's login, not with yours`];
 }

@@ -125,7 +125,7 @@ function productionPackages({ root, server }: ServerFiles): readonly InstalledPa
   const missing = names.filter((name) => !(name in optionalDependencies) && findPackage(name, root) === undefined);
   if (missing.length > 0 && (server.framework ?? server.owner) !== undefined)
     throw new Error(
-      `packages are not installed: ${formatPathList(missing)}. Install them, for example with npm install`,
+      `packages are not installed: ${formatPathList(missing)}. Install them, for example with \`npm install\``,
     );
   // Prisma generates its client into a hidden package.
   return [...names.sort(), ".prisma"].flatMap((name) => findPackage(name, root) ?? []);

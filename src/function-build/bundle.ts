@@ -261,10 +261,10 @@ function toBundleMessage({ message: text, position }: BuildMessage | ResolveMess
       return `${name} does not exist. Of cloudflare:workers there are only env, waitUntil and WorkerEntrypoint`;
     })
     .replace(/^Could not resolve: "(cloudflare:\w+)".*/, "$1 does not exist: use the modules of Node.js or Bun")
-    .replace('Maybe you need to "bun install"?', "Install the package first, for example with npm install")
+    .replace('Maybe you need to "bun install"?', "Install the package first, for example with `npm install`")
     .replace(
       /^Macros are disabled$/,
-      "davit does not run macros, because they would run on this machine: use an ordinary import, or bundle the function with bun build --target bun and deploy the result",
+      "davit does not run macros, because they would run on this machine: use an ordinary import, or bundle the function with `bun build --target bun` and deploy the result",
     );
   if (position === null) return { message };
   return { at: { file: relative(cwd, resolve(position.file)), line: position.line, column: position.column }, message };

@@ -201,7 +201,7 @@ function isUsedAsPage(specifier: string, source: string): boolean {
 function resolvePackage(specifier: string, folder: string): { readonly path: string } | { readonly problem: string } {
   const [, registry, name = "", range, subpath = ""] = PACKAGE_SPECIFIER.exec(specifier) ?? [];
   if (registry === undefined) return { problem: `'${specifier}' does not name a package` };
-  const command = `${registry === "npm" ? "npm install" : "npx jsr add"} ${name}${range === undefined ? "" : `@${range}`}`;
+  const command = `\`${registry === "npm" ? "npm install" : "npx jsr add"} ${name}${range === undefined ? "" : `@${range}`}\``;
   // JSR's packages are installed under their own name, or under the one that they have in its npm registry.
   const names = registry === "npm" ? [name] : [`@jsr/${name.slice(1).replace("/", "__")}`, name];
   for (const installedName of names) {

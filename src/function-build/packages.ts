@@ -179,5 +179,5 @@ function architectureOfAddon(path: string): Architecture | undefined {
 function describeMissingAddon(name: string): string {
   if (name === "better-sqlite3")
     return 'the native addon of better-sqlite3 does not run on Bun. Write import { Database } from "bun:sqlite", which has nearly the same methods';
-  return `${name} has no native addon for Linux with Node-API, or none for the architecture of the other addons. Run npm install --os=linux --libc=glibc --cpu=x64 (or arm64, as your nodes are), or deploy a container image instead`;
+  return `${name} has no native addon for Linux with Node-API, or none for the architecture of the other addons. Run \`npm install --os=linux --libc=glibc --cpu=x64\` (or arm64, as your nodes are), or deploy a container image instead`;
 }

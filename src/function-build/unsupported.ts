@@ -24,7 +24,7 @@ const RULES: readonly Rule[] = [
   },
   {
     pattern: /(?<=\b(?:from|import)\s*["'])https?:\/\/[^"']+/,
-    message: (url) => `cannot import ${url}: install the package with npm install, and import it by its name`,
+    message: (url) => `cannot import ${url}: install the package with \`npm install\`, and import it by its name`,
   },
   {
     pattern: /\bnew WebSocketPair\b/,

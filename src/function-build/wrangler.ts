@@ -30,7 +30,7 @@ const WARNING_BY_KEY: Readonly<Record<string, string>> = {
   routes: "is not used: give the host names with --host",
   env: "is not used: davit reads only the top level. Set other values with --env",
   build: "is not run: run its command before you deploy",
-  tail_consumers: "is not used: read the log with davit function logs",
+  tail_consumers: "is not used: read the log with `davit function logs`",
   secrets: "is not used: pass each secret with --secret",
 };
 const USE_DATABASE = "Run a database as a service, and join its network with --network, or use bun:sqlite with --data";

@@ -37,7 +37,7 @@ export class NoRoomError extends DiskFullError {
 
   constructor(shortfallBytes: number, place: string) {
     super(`the coordinator needs ${Math.ceil(shortfallBytes / 1024 ** 2)} MiB more free space ${place}`, {
-      hint: "removing the images of old versions would not be enough. Delete other files on that disk, or enlarge it. If davit image ls shows images that no service uses: davit image rm NAME",
+      hint: "removing the images of old versions would not be enough. Delete other files on that disk, or enlarge it. If `davit image ls` shows images that no service uses: `davit image rm NAME`",
     });
     this.shortfallBytes = shortfallBytes;
   }

@@ -92,7 +92,7 @@ function toPublishedPort({ addNote, options, spec }: ServiceContext, port: PortS
       LOOPBACK.test(hostIp)
         ? `${target} is published on ${hostIp} only, so the export does not publish it`
         : `${target} is published on ${hostIp} only, which a Service cannot do: the export does not publish it`,
-      "use kubectl port-forward, or remove the address",
+      "use `kubectl port-forward`, or remove the address",
     );
     return undefined;
   }

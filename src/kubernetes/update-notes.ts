@@ -11,7 +11,7 @@ import { formatValue } from "./base/manifest.ts";
 /** davit's defaults, which need no note. */
 const DEFAULT_MONITOR_MS = 5_000;
 const DEFAULT_RESTART_DELAY_MS = 1_000;
-const UNDO_HINT = "check the update with kubectl rollout status, and roll it back with kubectl rollout undo";
+const UNDO_HINT = "check the update with `kubectl rollout status`, and roll it back with `kubectl rollout undo`";
 
 /**
  * Adds the notes for one service. An exclusive volume is a node-local volume that the pod writes to, and that two pods

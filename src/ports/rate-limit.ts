@@ -9,7 +9,7 @@ export class RateLimitError extends DavitError {
 
   constructor(host: string, waitMs: number) {
     super("ssh_failed", `${host} refuses further SSH connections, probably because of a rate limit (ufw limit)`, {
-      hint: "wait 30 s, or exempt this machine's address on that host: sudo ufw prepend allow from ADDRESS to any port ssh",
+      hint: "wait 30 s, or exempt this machine's address on that host: `sudo ufw prepend allow from ADDRESS to any port ssh`",
     });
     this.waitMs = waitMs;
   }

@@ -22,7 +22,9 @@ export function containerKeys(
     Isolation: Isolation === "default" ? "" : Isolation,
   });
   if (!Image.includes("@"))
-    addDifference(`the Swarm has no digest for ${Image}. If no registry has this image, send it with davit image push`);
+    addDifference(
+      `the Swarm has no digest for ${Image}. If no registry has this image, send it with \`davit image push\``,
+    );
   for (const placeholder of new Set([...Env, Hostname ?? ""].flatMap(unknownPlaceholders)))
     addDifference(`davit does not fill in ${placeholder}: write its value`);
   return withoutEmpty({

@@ -114,7 +114,9 @@ function resourcesOf(resources: NonNullable<SwarmTaskSpec["Resources"]>, addDiff
   const generic = (Reservations.GenericResources ?? []).flatMap(({ DiscreteResourceSpec: amount, ...others }) => {
     reportUnsupported(addDifference, "GenericResources", others);
     if (amount === undefined) return [];
-    addDifference(`it reserves ${amount.Kind}, which nodes need: davit node update NODE --generic ${amount.Kind}=N`);
+    addDifference(
+      `it reserves ${amount.Kind}, which nodes need: \`davit node update NODE --generic ${amount.Kind}=N\``,
+    );
     return [{ discrete_resource_spec: { kind: amount.Kind, value: amount.Value } }];
   });
   return withoutEmpty({

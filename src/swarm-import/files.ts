@@ -15,7 +15,7 @@ import type { Fields } from "./values.ts";
 export type Files = ReadonlyMap<string, Uint8Array>;
 
 const STOPPED_COMMENT =
-  "# With -f compose.yaml -f stopped.yaml, davit deploy creates the volumes and starts nothing.\n";
+  "# With -f compose.yaml -f stopped.yaml, `davit deploy` creates the volumes and starts nothing.\n";
 
 export function filesOf({ stacks }: Translation): Files {
   const yaml = (fields: Fields, comment = ""): Uint8Array => Buffer.from(comment + renderComposeValue(fields));

@@ -195,7 +195,9 @@ function reportUnusedObjects(swarm: Swarm, differenceAdderFor: (subject: string)
   for (const network of networks.filter(({ Driver, Ingress }) => Driver === "overlay" && Ingress !== true)) {
     if (!usedNetworks.includes(network)) leaveOut("network", network.Name);
     else if (network.Attachable === true)
-      differenceAdderFor(`network ${network.Name}`)("containers of docker run cannot join it any more: use davit run");
+      differenceAdderFor(`network ${network.Name}`)(
+        "containers of docker run cannot join it any more: use `davit run`",
+      );
   }
   for (const { Spec } of secrets) if (!usedSecrets.includes(Spec.Name ?? "")) leaveOut("secret", Spec.Name);
   for (const { Spec } of configs)

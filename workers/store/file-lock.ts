@@ -22,7 +22,7 @@ export function lockFile(path: string): () => void {
       "conflict",
       `cannot open the data directory: another coordinator (pid ${ownerPid || "unknown"}) uses it`,
       {
-        hint: "to start a Compose file on the running coordinator, use davit deploy. A second coordinator needs another --data-dir",
+        hint: "to start a Compose file on the running coordinator, use `davit deploy`. A second coordinator needs another --data-dir",
       },
     );
   }

@@ -107,7 +107,7 @@ export function checkAppliedMigrations(database: Database, migrations: readonly 
         "storage_failed",
         `cannot open the database: it was written by a newer davit (schema ${version}, this one supports ${migrations.at(-1)?.version ?? 0})`,
         {
-          hint: "install the newer davit again. Or use the newer davit to convert the database: davit upgrade --back, or davit up --to-schema",
+          hint: "install the newer davit again. Or use the newer davit to convert the database: `davit upgrade --back`, or `davit up --to-schema`",
         },
       );
     }

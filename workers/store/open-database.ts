@@ -70,7 +70,7 @@ export function downgradeDatabase(dataDir: string, toVersion: number): void {
     if (hasPairRecord(database) && toVersion < readDatabaseHead(database).schema) {
       database.close();
       throw new DavitError("conflict", `cannot convert ${path}: the cluster has a standby coordinator`, {
-        hint: "start the coordinator, and remove the standby first: davit standby rm NODE",
+        hint: "start the coordinator, and remove the standby first: `davit standby rm NODE`",
       });
     }
     migrateBack(database, MIGRATIONS, toVersion, (version) => savePreMigrationDatabase(database, path, version));

@@ -8,12 +8,12 @@ const KNOWN_ERRORS: readonly (readonly [RegExp, string, string])[] = [
   [
     /SQLITE_READONLY|readonly|read-only|EACCES.*, access/i,
     "the file is read-only",
-    "make the data directory and davit.db writable for the user that runs davit up",
+    "make the data directory and davit.db writable for the user that runs `davit up`",
   ],
   [
     /SQLITE_CANTOPEN|unable to open/i,
     "the file cannot be opened",
-    "check that the data directory exists and that the user that runs davit up may write there",
+    "check that the data directory exists and that the user that runs `davit up` may write there",
   ],
   [
     /SQLITE_CORRUPT|SQLITE_NOTADB|malformed|not a database/i,

@@ -49,7 +49,7 @@ export function throwIfWalIsNeeded(database: Database, path: string): void {
     "storage_failed",
     `cannot open ${path}: ${path}-wal is missing, and that file holds the newest changes. Was ${path} copied while davit was running?`,
     {
-      hint: "restore davit.db-wal next to davit.db, or start from a backup (davit backup). If davit.db-wal is lost for good, start once with --accept-lost-changes: davit continues with the older state",
+      hint: "restore davit.db-wal next to davit.db, or start from a backup (`davit backup`). If davit.db-wal is lost for good, start once with --accept-lost-changes: davit continues with the older state",
     },
   );
 }

@@ -200,11 +200,11 @@ export function requireStackAccess(
 
 function otherTokenHint(actor: Actor, stack: string | undefined): string {
   const command = `davit token create NAME --role deployer${stack === undefined ? "" : ` --stack ${stack}`}`;
-  if (confinementOfScopes(actor.scopes) === undefined) return `use another token: ${command}`;
+  if (confinementOfScopes(actor.scopes) === undefined) return `use another token: \`${command}\``;
   if (stack === undefined) return "name your stack in the request, or ask an admin";
   if (stack.startsWith("fn-"))
-    return `davit function deploy always uses the stack fn-NAME. Declare the function with x-davit.function in your own stack's Compose file, or ask an admin for another token: ${command} --confined`;
-  return `name your own stack, or ask an admin for another token: ${command} --confined. A deployment takes the stack's name from --name, from 'name' in the Compose file, or from the folder`;
+    return `\`davit function deploy\` always uses the stack fn-NAME. Declare the function with x-davit.function in your own stack's Compose file, or ask an admin for another token: \`${command} --confined\``;
+  return `name your own stack, or ask an admin for another token: \`${command} --confined\`. A deployment takes the stack's name from --name, from 'name' in the Compose file, or from the folder`;
 }
 
 function auditAndCreateForbiddenError(

@@ -25,7 +25,7 @@ const REFUSED_SHARED_SECRET: Refusal = {
   hint: (pattern) => {
     const stack = pattern.replace("*", "1");
     const flag = stack === pattern ? `--stack ${stack}` : `--stack with one stack, such as ${stack},`;
-    return `for one of the stack's own, declare it in the Compose file and deploy, or use davit secret with ${flag} and a name that starts with ${stack}_`;
+    return `for one of the stack's own, declare it in the Compose file and deploy, or use \`davit secret\` with ${flag} and a name that starts with ${stack}_`;
   },
 };
 export const REFUSED_OTHER_BACKUPS: Refusal = {

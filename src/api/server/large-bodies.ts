@@ -56,7 +56,7 @@ function checkValueCount(body: Uint8Array): void {
   throw new DavitError(
     "too_large",
     `the request has ${count} values, and the limit for a confined token is ${MAX_CONFINED_VALUES}`,
-    { hint: "use fewer variables, labels and ports, or deploy some services at a time: davit deploy SERVICE" },
+    { hint: "use fewer variables, labels and ports, or deploy some services at a time: `davit deploy SERVICE`" },
   );
 }
 

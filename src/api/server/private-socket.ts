@@ -28,7 +28,7 @@ export function stageSocket(path: string): StagedSocket {
 
 export function listenError(address: string, cause: unknown): DavitError {
   return new DavitError("unavailable", `cannot listen on ${address}: ${reasonOf(cause)}`, {
-    hint: "see which program uses it (ss -lp), or choose another address with --listen",
+    hint: "see which program uses it (`ss -lp`), or choose another address with --listen",
     cause,
   });
 }

@@ -64,7 +64,7 @@ export function extractClusterFlags(argv: readonly string[]): {
   readonly flags: ClusterFlags;
   readonly rest: readonly string[];
 } {
-  const context = extractFlag(argv, "--context", "write --context NAME; davit context ls lists the names");
+  const context = extractFlag(argv, "--context", "write --context NAME; `davit context ls` lists the names");
   const hasOwnHostFlag = context.rest[0] === "function" && context.rest[1] === "deploy";
   const host = hasOwnHostFlag
     ? { value: undefined, rest: context.rest }

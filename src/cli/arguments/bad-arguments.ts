@@ -23,7 +23,8 @@ export function toArgumentError(error: unknown, args: readonly string[]): DavitE
 }
 
 function hintFor(error: unknown, args: readonly string[]): string {
-  if (error instanceof UnsatisfiedPositionalError) return `write davit ${[...args, missingArguments(error)].join(" ")}`;
+  if (error instanceof UnsatisfiedPositionalError)
+    return `write \`davit ${[...args, missingArguments(error)].join(" ")}\``;
   if (error instanceof UnexpectedPositionalError && /\.ya?ml$/.test(error.input))
     return "use -f to name a Compose file";
   return "add --help to see the arguments and flags";

@@ -18,8 +18,8 @@ const PROJECT_COMMANDS = "ps logs exec run cp port-forward restart rollback scal
 const LOG_COMMANDS = ["service logs", "job logs", "function logs", "ingress log"];
 
 const SET_GRACE_PERIOD = "set stop_grace_period in the Compose file";
-const USE_PORT_FORWARD = "the container gets no connections; davit port-forward reaches a port of a service";
-const SET_IN_FILE = "set it in the Compose file, and run davit deploy";
+const USE_PORT_FORWARD = "the container gets no connections; `davit port-forward` reaches a port of a service";
+const SET_IN_FILE = "set it in the Compose file, and run `davit deploy`";
 /** In Docker Compose, `run -p` publishes a port. */
 const PORT_MAPPING = /:|^[\d-]+(\/\w+)?$/;
 const USE_JSON = "use --json";
@@ -31,31 +31,31 @@ const USE_JSON = "use --json";
 const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   deploy: {
     "--always-recreate-deps": "use --force-recreate",
-    "--scale": "set deploy.replicas in the Compose file, or run davit scale SERVICE=N",
+    "--scale": "set deploy.replicas in the Compose file, or run `davit scale SERVICE=N`",
     "-t": SET_GRACE_PERIOD,
     "--wait-timeout": "use --timeout, such as --timeout 60s",
     "--no-build": "leave it out: davit builds only with --build",
-    "--no-recreate --no-start": "name the services to deploy: davit deploy SERVICE",
+    "--no-recreate --no-start": "name the services to deploy: `davit deploy SERVICE`",
     "--attach --attach-dependencies --no-attach --abort-on-container-exit --exit-code-from":
-      "services run in the background: use davit logs -f, or davit run for a command and its exit code",
+      "services run in the background: use `davit logs -f`, or `davit run` for a command and its exit code",
     "--build-arg": "set build.args in the Compose file; it can use variables of your shell",
     "--no-cache": "set build.no_cache in the Compose file",
     "--quiet-pull --quiet-build --progress": "leave it out: progress goes to standard error",
-    "-V --renew-anon-volumes": "davit volume rm removes a volume",
-    "-w --watch": "run davit deploy --build after a change",
+    "-V --renew-anon-volumes": "`davit volume rm` removes a volume",
+    "-w --watch": "run `davit deploy --build` after a change",
   },
-  ps: { "-q --quiet --format --filter --status --no-trunc": USE_JSON, "--services": "use davit service ls" },
+  ps: { "-q --quiet --format --filter --status --no-trunc": USE_JSON, "--services": "use `davit service ls`" },
   logs: {
-    "--index": "name the task: davit service logs web.2",
+    "--index": "name the task: `davit service logs web.2`",
   },
-  exec: { "-d --detach": "start the command with sh -c 'COMMAND &'", "--privileged": SET_IN_FILE },
+  exec: { "-d --detach": "start the command with `sh -c 'COMMAND &'`", "--privileged": SET_IN_FILE },
   run: {
     "-d --detach":
-      "the container ends with this command; for work in the background, define a job and use davit job run",
+      "the container ends with this command; for work in the background, define a job and use `davit job run`",
     "--publish -P --service-ports --use-aliases": USE_PORT_FORWARD,
     "-v --volume -l --label --cap-add --cap-drop": SET_IN_FILE,
     "--name": "davit names the container. To name the stack, use -p",
-    "--pull": "run davit deploy --pull SERVICE first",
+    "--pull": "run `davit deploy --pull SERVICE` first",
     "--env-from-file": "use -e, or set env_file in the Compose file",
   },
   cp: {
@@ -120,7 +120,7 @@ function withoutPullValue(args: readonly string[]): readonly string[] {
   const value = inlineValue ?? args[index + 1];
   const count = inlineValue === undefined ? 2 : 1;
   if (value === "never")
-    throw new DavitError("invalid_input", "davit deploy does not support --pull never", {
+    throw new DavitError("invalid_input", "`davit deploy` does not support --pull never", {
       hint: "set 'pull_policy: never' in the Compose file",
     });
   if (value === "always") return args.toSpliced(index, count, "--pull");
@@ -138,13 +138,13 @@ export function rejectUnsupportedFlags([command = "", ...args]: readonly string[
   const hints = Object.hasOwn(UNSUPPORTED_FLAGS, command) ? Object.entries(UNSUPPORTED_FLAGS[command] ?? {}) : [];
   if (PROJECT_COMMANDS.includes(command)) hints.push(["--name", "to name the stack, use -p"]);
   if (command === "run" && args.some((arg, index) => args[index - 1] === "-p" && PORT_MAPPING.test(arg)))
-    throw new DavitError("invalid_input", "davit run does not support -p with a port", {
+    throw new DavitError("invalid_input", "`davit run` does not support -p with a port", {
       hint: `${USE_PORT_FORWARD}. If this is the name of a stack, use --project-name`,
     });
   for (const [flag = ""] of args.map(splitFlag)) {
     const hint = hints.find(([flags]) => flags.split(" ").includes(flag))?.[1];
     if (hint !== undefined)
-      throw new DavitError("invalid_input", `davit ${command} does not support ${flag}`, { hint });
+      throw new DavitError("invalid_input", `\`davit ${command}\` does not support ${flag}`, { hint });
   }
 }
 

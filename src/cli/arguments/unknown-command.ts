@@ -48,7 +48,7 @@ const MAX_GROUPS = 3;
 /** `args` is the whole command line. `input` is the first argument that is not a known command. */
 export function unknownCommandError(root: CommandGroup, args: readonly string[], input: string): DavitError {
   const groupPath = args.slice(0, Math.max(0, args.indexOf(input)));
-  const helpCommand = ["davit", ...groupPath, "--help"].join(" ");
+  const helpCommand = `\`davit ${[...groupPath, "--help"].join(" ")}\``;
   if (input.startsWith("-")) {
     const closest = closestMatch(input, ["--host", "--context", "--help", "--version"]);
     return new DavitError(

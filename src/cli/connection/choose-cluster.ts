@@ -60,7 +60,7 @@ export function chooseCluster(input: ClusterInput): Cluster {
   // DAVIT_DATA_DIR selects a coordinator on this machine.
   if (env["DAVIT_DATA_DIR"]) return {};
   const saved = readSavedContexts();
-  return findContext(saved, saved.current ?? DEFAULT_CONTEXT, "davit context use");
+  return findContext(saved, saved.current ?? DEFAULT_CONTEXT, "`davit context use`");
 }
 
 type FlagOrVariable = readonly [origin: string, value: string | undefined];
@@ -88,7 +88,7 @@ export function findContext({ contexts }: SavedContexts, name: string, origin: s
   if (name === DEFAULT_CONTEXT) return {};
   const names = [...new Set([DEFAULT_CONTEXT, ...contexts.map((other) => other.name)])].join(", ");
   throw new DavitError("not_found", `${origin} names the context '${name}', but this machine has only: ${names}`, {
-    hint: `add it: davit context add ${name} ssh://user@host`,
+    hint: `add it: \`davit context add ${name} ssh://user@host\``,
   });
 }
 

@@ -132,7 +132,7 @@ async function sshTarget(target: string, env: Environment, connect: () => Promis
 
 /** Beside an installed coordinator, no hint may name `davit up`, which would start a new, empty cluster. */
 export function socketTarget(socketPath: string): Extract<ClientTarget, { kind: "socket" }> {
-  const startHint = "start the coordinator: sudo systemctl start davit";
+  const startHint = "start the coordinator: `sudo systemctl start davit`";
   return { kind: "socket", socketPath, ...(socketPath === INSTALLED_SOCKET && { startHint }) };
 }
 
@@ -145,7 +145,7 @@ function requireToken(address: string, env: Environment, savedToken: string | un
   const token = savedToken ?? env["DAVIT_TOKEN"]?.trim();
   if (token !== undefined && token !== "") return token;
   throw new DavitError("unauthenticated", `cannot connect to ${address}: DAVIT_TOKEN is not set`, {
-    hint: "set DAVIT_TOKEN to a token. An admin creates one with davit token create",
+    hint: "set DAVIT_TOKEN to a token. An admin creates one with `davit token create`",
   });
 }
 

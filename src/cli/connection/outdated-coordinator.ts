@@ -5,7 +5,7 @@ import type { CallRoute, DavitClient } from "#client/types.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { type Build, isOutdated, PREVIOUS_RELEASE } from "#core/model/features.ts";
 
-export const UPGRADE_IN_STEPS_HINT = `install davit ${PREVIOUS_RELEASE.version} first, and run davit upgrade with it. Then upgrade to this version`;
+export const UPGRADE_IN_STEPS_HINT = `install davit ${PREVIOUS_RELEASE.version} first, and run \`davit upgrade\` with it. Then upgrade to this version`;
 
 export function throwIfOutdated(coordinator: (Build & { readonly version: string }) | undefined): void {
   if (coordinator === undefined || !isOutdated(coordinator)) return;

@@ -62,7 +62,7 @@ async function search(connection: Connection, givenPath: string, deniedPath: str
   const path = sudoPath ?? (givenPath || stdout.trim());
   if (path !== "") return { path, usesSudo: sudoPath !== undefined };
   throw new DavitError("unavailable", `no coordinator runs on ${login}: its socket is in none of the usual places`, {
-    hint: "if it is installed there as a service, run systemctl start davit. Otherwise start it with davit up, or give the path of its socket: ssh://user@host/path/davit.sock",
+    hint: "if it is installed there as a service, run `systemctl start davit`. Otherwise start it with `davit up`, or give the path of its socket: ssh://user@host/path/davit.sock",
   });
 }
 
@@ -76,5 +76,5 @@ function endInputIfSocketOpens(connection: Connection, givenPath: string, input:
 }
 
 export function sudoHint(user: string): string {
-  return `log in as root, or allow sudo without a password. For that, run on the host: echo '${user} ALL=(ALL) NOPASSWD: ALL' | sudo tee -a /etc/sudoers.d/zz-davit`;
+  return `log in as root, or allow sudo without a password. For that, run on the host: \`echo '${user} ALL=(ALL) NOPASSWD: ALL' | sudo tee -a /etc/sudoers.d/zz-davit\``;
 }

@@ -27,8 +27,8 @@ export function renderTopic(word: string, root: CommandTree): string | undefined
   if (page === undefined) {
     const closest = closestMatch(topic, [...commands.keys(), ...PAGES.keys()]);
     if (closest === undefined || !PAGES.has(closest)) return undefined;
-    throw new DavitError("invalid_input", `there is no topic '${word}'; did you mean davit help ${closest}?`, {
-      hint: "davit help topics lists all pages of the manual",
+    throw new DavitError("invalid_input", `there is no topic '${word}'; did you mean \`davit help ${closest}\`?`, {
+      hint: "`davit help topics` lists all pages of the manual",
     });
   }
   const command = commands.get(word);

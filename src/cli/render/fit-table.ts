@@ -1,6 +1,8 @@
 // Decides how a table fits a terminal. Empty columns are left out. If it is still too wide, messages move below their
 // rows, then dispensable columns are left out, and then further columns move below. No cell is cut. Pure.
 
+import { printedWidth } from "../base/wrap.ts";
+
 export type Column = { readonly name: string; readonly cells: readonly string[] };
 type Layout = { readonly inRow: readonly Column[]; readonly notes: readonly Column[] };
 
@@ -44,7 +46,7 @@ export function fitColumns(columns: readonly Column[], width: number, dispensabl
 }
 
 export function widthOf({ name, cells }: Column): number {
-  return Math.max(...[name, ...cells].map((cell) => Bun.stringWidth(cell)));
+  return Math.max(...[name, ...cells].map((cell) => printedWidth(cell)));
 }
 
 /** The room that moving a column gains, for each line that it adds. */

@@ -23,8 +23,8 @@ export function renderBackups(
   const more = names.length > MAX_NAMED_DATA ? ` and ${names.length - MAX_NAMED_DATA} more (--json names all)` : "";
   const advice =
     backup === undefined
-      ? `${stack === undefined ? "" : "an admin can "}back up everything: davit backup --to REPOSITORY`
-      : "davit backup saves what is new. Add what was left out with davit backup --include NAME";
+      ? `${stack === undefined ? "" : "an admin can "}back up everything: \`davit backup --to REPOSITORY\``
+      : "`davit backup` saves what is new. Add what was left out with `davit backup --include NAME`";
   return [
     ...(backup?.lastAt === undefined
       ? []

@@ -1,10 +1,11 @@
 // Formats tables. Each column is as wide as its widest cell, with two spaces between columns. A pipe gets all columns,
 // and one line for each row. On a terminal, the table is fitted to the width (fit-table.ts). Pure.
 
+import { withBareDavitCommands } from "#core/base/commands-in-text.ts";
 import { withShortReferences } from "#core/model/services/image.ts";
 import { type CliContext, columnsOf } from "../base/context.ts";
 import { toSingleLine } from "../base/sanitize.ts";
-import { wrapWords } from "../base/wrap.ts";
+import { printedWidth, wrapWords } from "../base/wrap.ts";
 import { type Column, fitColumns, widthOf } from "./fit-table.ts";
 
 /** A text, or one text for a pipe and another for a terminal. `narrow` replaces the latter if its column does not fit. */
@@ -54,7 +55,7 @@ function textOf(cell: Cell, output: Output): string {
 function renderLines(columns: readonly Column[]): readonly string[] {
   const padded = columns.map((column) => {
     const width = widthOf(column);
-    return [column.name, ...column.cells].map((cell) => cell + " ".repeat(width - Bun.stringWidth(cell)));
+    return [column.name, ...column.cells].map((cell) => cell + " ".repeat(width - printedWidth(cell)));
   });
   return (padded[0] ?? []).map((_, row) =>
     padded
@@ -74,6 +75,6 @@ export function truncatedInPipe(text: string, columns: number): Cell {
  * spaces.
  */
 export function truncate(text: string, columns: number): string {
-  const line = toSingleLine(text);
+  const line = withBareDavitCommands(toSingleLine(text));
   return Bun.stringWidth(line) <= columns ? line : Bun.sliceAnsi(line, 0, Math.max(1, columns), "…");
 }

@@ -24,7 +24,7 @@ export function missingNodeWarnings({ missing: missingNodes }: UsageView): reado
 export function usageLines(usage: UsageView, layout: UsageLayout, width?: number): readonly string[] {
   if (usage.nodes.length === 0)
     return [
-      usage.missing.length === 0 ? "there are no nodes yet: add one with davit node add" : "no node was measured",
+      usage.missing.length === 0 ? "there are no nodes yet: add one with `davit node add`" : "no node was measured",
     ];
   const compare = (a: UsageMetrics, b: UsageMetrics): number => SORT_KEYS[layout.sort](b) - SORT_KEYS[layout.sort](a);
   const nodeNames = new Map(usage.nodes.map(({ id, name }) => [id, name]));

@@ -59,11 +59,11 @@ const DIRECT_KEYS = {
     merge: "named",
     runtime: ["annotations", readTextMap],
   }),
-  attach: keyRow("ignored", "davit runs services in the background: use davit service logs -f"),
+  attach: keyRow("ignored", "davit runs services in the background: use `davit service logs -f`"),
   blkio_config: keyRow("engine", "", { runtime: ["blkio", readBlockIo] }),
   build: keyRow(
     "davit",
-    "davit deploy --build builds the image and sends it to the cluster, or to the registry in its image name",
+    "`davit deploy --build` builds the image and sends it to the cluster, or to the registry in its image name",
     {
       merge: "build",
     },
@@ -103,7 +103,7 @@ const DIRECT_KEYS = {
   dns_search: keyRow("engine", "", { merge: "texts", runtime: ["dnsSearch", readTextList] }),
   domainname: keyRow("engine", "", { container: ["domainname", readNonEmptyText] }),
   entrypoint: keyRow("engine", "", { merge: "replace", container: ["entrypoint", readCommandLine] }),
-  env_file: keyRow("davit", "read on the machine where davit deploy runs", { merge: "envFiles" }),
+  env_file: keyRow("davit", "read on the machine where `davit deploy` runs", { merge: "envFiles" }),
   environment: keyRow("engine", "", { merge: "named" }),
   expose: keyRow(
     "davit",
@@ -137,7 +137,7 @@ const DIRECT_KEYS = {
     runtime: ["ipcMode", namespaceModeReader(["none", "private", "shareable", "host"])],
   }),
   isolation: keyRow("refused", windowsOnlyNote),
-  label_file: keyRow("davit", "read on the machine where davit deploy runs", { merge: "texts" }),
+  label_file: keyRow("davit", "read on the machine where `davit deploy` runs", { merge: "texts" }),
   labels: keyRow("engine", "labels of the containers; deploy.labels are the service's", { merge: "named" }),
   links: keyRow("davit", "sets the start order; with db:mysql, this service also reaches db as mysql", {
     merge: "texts",

@@ -163,7 +163,9 @@ export class LocalMounts {
       return "its services have placement rules of their own";
     if (this.#input.deployed?.paths.supportsSubpaths !== true)
       return "a confined stack needs Docker 26 on all nodes for that";
-    return this.#isDeployedAsCopy(path) ? "it was deployed so, which davit deploy --force-recreate changes" : undefined;
+    return this.#isDeployedAsCopy(path)
+      ? "it was deployed so, which `davit deploy --force-recreate` changes"
+      : undefined;
   }
 
   #isFileInVolume({ at, keyPath, source, folder, readOnly }: LocalFolder): boolean {

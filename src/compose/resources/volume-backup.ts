@@ -16,7 +16,7 @@ export const BACKUP_KEYS: KeyTable = {
   [`${BACKUP_KEY_PATH}.repository`]: keyRow("davit", `one of ${REPOSITORY_FORMS}`),
   [`${BACKUP_KEY_PATH}.schedule`]: keyRow(
     "davit",
-    "a cron expression; without it, backups run only on request (davit volume backup)",
+    "a cron expression; without it, backups run only on request (`davit volume backup`)",
   ),
   [`${BACKUP_KEY_PATH}.verify`]: keyRow(
     "davit",

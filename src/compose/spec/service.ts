@@ -290,7 +290,7 @@ function readPullPolicy(reader: ComposeReader, node: ComposeNode | undefined, pa
     reader.reportProblem(
       node.at,
       path,
-      "'build' is not supported, because nodes do not build images: use davit deploy --build, which builds them on this machine and pushes them",
+      "'build' is not supported, because nodes do not build images: use `davit deploy --build`, which builds them on this machine and pushes them",
     );
   return policy === "always" || policy === "never" ? policy : "missing";
 }

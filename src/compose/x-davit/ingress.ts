@@ -35,7 +35,7 @@ export const INGRESS_KEYS: KeyTable = {
   ),
   [`${INGRESS_KEY_PATTERN}.path`]: keyRow("davit", "default: /; matches the path and everything below it"),
   [`${INGRESS_KEY_PATTERN}.tls`]: keyRow("davit", "auto (default), internal, off or {certificate: NAME}"),
-  [`${INGRESS_KEY_PATTERN}.tls.certificate`]: keyRow("davit", "a name given to davit certificate add"),
+  [`${INGRESS_KEY_PATTERN}.tls.certificate`]: keyRow("davit", "a name given to `davit certificate add`"),
   [`${INGRESS_KEY_PATTERN}.http`]: keyRow(
     "davit",
     "redirect (default): redirect HTTP to HTTPS; serve: also serve plain HTTP",
@@ -69,7 +69,7 @@ export const INGRESS_KEYS: KeyTable = {
   ),
   [`${INGRESS_KEY_PATTERN}.maintenance_page`]: keyRow(
     "davit",
-    "HTML page that is shown after 'davit service maintenance on'",
+    "HTML page that is shown after `davit service maintenance on`",
   ),
   [`${INGRESS_KEY_PATTERN}.error_pages`]: keyRow("davit", "HTML page for each status code"),
   [`${INGRESS_KEY_PATTERN}.error_pages.*`]: keyRow("davit"),
@@ -188,7 +188,7 @@ function readTls(reader: ComposeReader, node: ComposeNode | undefined, path: str
     reader.reportProblem(
       node.at,
       path,
-      "must be auto, internal, off or {certificate: NAME}, a name given to davit certificate add",
+      "must be auto, internal, off or {certificate: NAME}, a name given to `davit certificate add`",
     );
     return "auto";
   }

@@ -32,7 +32,7 @@ export function checkCommand(container: ContainerSpec, entries: readonly LocalEn
     return {
       problem: `the command '${first}' is not among the program's files, which are at ${PROGRAM_FOLDER}: write a file's path relative to that folder`,
     };
-  if ((entry.mode & EXECUTE_BITS) === 0) return { problem: `'${path}' is not executable: run chmod +x on it` };
+  if ((entry.mode & EXECUTE_BITS) === 0) return { problem: `'${path}' is not executable: run \`chmod +x\` on it` };
   return checkFormat(path, entry.read().subarray(0, FIRST_LINE_BYTES));
 }
 

@@ -116,8 +116,8 @@ const COMPOSE_UP_FLAGS = new Set("-d --detach -f --file -p --build --wait --no-d
 function parseFlags(argv: readonly string[]) {
   const composeFlag = argv.find((arg) => COMPOSE_UP_FLAGS.has(arg));
   if (composeFlag !== undefined)
-    throw new DavitError("invalid_input", `davit up starts the coordinator, and has no flag ${composeFlag}`, {
-      hint: `to start a Compose file, run davit deploy ${argv.join(" ")}`,
+    throw new DavitError("invalid_input", `\`davit up\` starts the coordinator, and has no flag ${composeFlag}`, {
+      hint: `to start a Compose file, run \`davit deploy ${argv.join(" ")}\``,
     });
   try {
     return parseArgs({
@@ -145,7 +145,7 @@ function parseFlags(argv: readonly string[]) {
     // Keep only the first sentence, because Node.js appends advice about its own syntax.
     const reason = reasonOf(error).replace(/\. .*$/s, "");
     throw new DavitError("invalid_input", `cannot start the coordinator: ${reason}`, {
-      hint: "davit up --help shows its options. To start a Compose file, run davit deploy -f compose.yaml",
+      hint: "`davit up --help` shows its options. To start a Compose file, run `davit deploy -f compose.yaml`",
     });
   }
 }
@@ -157,7 +157,7 @@ function readOneShotAction(values: ReturnType<typeof parseFlags>): Pick<UpOption
   if (version === undefined) return {};
   if (!/^[1-9]\d{0,5}$/.test(version))
     throw new DavitError("invalid_input", `'${version}' is not a schema version`, {
-      hint: "run davit up --print-formats with the older davit to see its version",
+      hint: "run `davit up --print-formats` with the older davit to see its version",
     });
   return { oneShotAction: { toSchema: Number(version) } };
 }

@@ -107,7 +107,7 @@ export async function listRepository(
     if (isRepositoryMissing(reasonOf(error))) return undefined;
     if (!isWrongPassword(reasonOf(error))) throw error;
     throw new DavitError("conflict", "the repository has the backups of a cluster with another recovery key", {
-      hint: "choose another folder. To bring that cluster back, run davit init --from PLACE HOST with new hosts",
+      hint: "choose another folder. To bring that cluster back, run `davit init --from PLACE HOST` with new hosts",
       cause: error,
     });
   }

@@ -181,14 +181,14 @@ export class ClusterBackupController extends Controller {
     const listing = await listRepository(this.#input.client, this.#targetOf(backup, node, INDEX_LABEL, signal));
     if (listing === undefined)
       throw new DavitError("conflict", `${repository} no longer has the cluster's backups`, {
-        hint: `check that its disk is mounted. To begin again there, run davit backup --to ${repository}`,
+        hint: `check that its disk is mounted. To begin again there, run \`davit backup --to ${repository}\``,
       });
     if (run?.isForced !== true && hasOtherWriter(listing, clusterOf(this.context.queue.state)))
       throw new DavitError(
         "conflict",
         `another cluster with the same recovery key has made the last backup in ${repository}`,
         {
-          hint: "one of the two was rebuilt from the other. If this one has the right data, switch the other one off, and run davit backup --force",
+          hint: "one of the two was rebuilt from the other. If this one has the right data, switch the other one off, and run `davit backup --force`",
         },
       );
     return listing;

@@ -32,7 +32,7 @@ export function createClusterBackups(
     const index = chooseIndexNode(worldOf(queue.state), settings.repository);
     if (index.kind === "proceed") return clusterTargetOf({ ...input, state: queue.state }, settings, index.node, label);
     throw new DavitError("unavailable", `cannot open ${settings.repository}: ${index.reason}`, {
-      hint: "see davit node ls",
+      hint: "see `davit node ls`",
     });
   };
   const backend: ClusterBackupBackend = {

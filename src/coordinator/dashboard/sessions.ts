@@ -125,6 +125,6 @@ function invalidSecretError(secret: string): DavitError {
     ? "this token is wrong, has expired or was revoked"
     : "this link was already used, has expired, or is incomplete";
   return new DavitError("unauthenticated", message, {
-    hint: "ask an admin for a new link (davit dashboard invite NAME)",
+    hint: "ask an admin for a new link (`davit dashboard invite NAME`)",
   });
 }

@@ -165,5 +165,5 @@ function describeTooLarge({ key, section: { content }, bytes }: SizedSection): s
   if (content.kind !== "task")
     return `cannot send the section '${key}': its size (${size}) is more than a node accepts`;
   const name = content.serviceName;
-  return `cannot send the tasks of ${name}: their size (${size}) is more than a node accepts. Deploy a smaller specification, or run davit service rm ${name}`;
+  return `cannot send the tasks of ${name}: their size (${size}) is more than a node accepts. Deploy a smaller specification, or run \`davit service rm ${name}\``;
 }

@@ -227,7 +227,7 @@ export class RoutesBuilder {
       this.#oversizedIngressErrors.delete(serviceId);
       return routes;
     }
-    const problem = `cannot send the ingress routes of ${routes.name}: their size (${describeSize(bytes)}) is more than a node accepts. Deploy smaller routes, or run davit service rm ${routes.name}`;
+    const problem = `cannot send the ingress routes of ${routes.name}: their size (${describeSize(bytes)}) is more than a node accepts. Deploy smaller routes, or run \`davit service rm ${routes.name}\``;
     if (this.#oversizedIngressErrors.get(serviceId) !== problem) this.#log?.error(problem);
     this.#oversizedIngressErrors.set(serviceId, problem);
     return undefined;

@@ -69,7 +69,7 @@ export function finalizeSecretKey(dataDir: string): void {
 
 function missingFileError(files: string, reason: string): DavitError {
   return new DavitError("storage_failed", `cannot start: ${reason}`, {
-    hint: `put ${files} back, or start from a backup (davit backup). To start a new cluster, choose an empty --data-dir`,
+    hint: `put ${files} back, or start from a backup (\`davit backup\`). To start a new cluster, choose an empty --data-dir`,
   });
 }
 

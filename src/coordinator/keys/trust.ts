@@ -103,7 +103,7 @@ export function createTrust(input: TrustInput): AgentAuth {
         "unauthenticated",
         `cannot connect to ${node.name}: the agent's response belongs to another connection`,
         {
-          hint: `if the host was installed again, run davit node rm --force ${node.name}, then add it again`,
+          hint: `if the host was installed again, run \`davit node rm --force ${node.name}\`, then add it again`,
         },
       );
     },

@@ -39,7 +39,7 @@ export class AddressChangeController extends Controller {
     const host = this.#newHosts.get(id);
     if (host === undefined || host === address.host) return undefined;
     const newAddress = formatAddress({ ...address, host });
-    const message = `${name} now sends its packets from ${host}. To use this address, run davit node update ${name} --address ${newAddress}`;
+    const message = `${name} now sends its packets from ${host}. To use this address, run \`davit node update ${name} --address ${newAddress}\``;
     return { message, address: newAddress };
   }
 

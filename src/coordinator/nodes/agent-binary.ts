@@ -134,7 +134,7 @@ async function compressToFile(source: string, sha256: string, path: string): Pro
     "bootstrap_failed",
     `cannot prepare the agent: ${source} was replaced while the coordinator is running`,
     {
-      hint: "restart the coordinator (systemctl restart davit), then run the same command again",
+      hint: "restart the coordinator (`systemctl restart davit`), then run the same command again",
     },
   );
 }
@@ -152,6 +152,6 @@ function binaryPathOf(architecture: Architecture, usePreviousVersion: boolean): 
       hint: "agents of this version also work with an older coordinator, so it is enough to return the coordinator to its previous version",
     });
   throw new DavitError("bootstrap_failed", `cannot find the agent for linux-${architecture}: ${path} does not exist`, {
-    hint: `put ${name} of the same release beside the coordinator's binary (npm run build creates it in dist/), then run the same command again`,
+    hint: `put ${name} of the same release beside the coordinator's binary (\`npm run build\` creates it in dist/), then run the same command again`,
   });
 }

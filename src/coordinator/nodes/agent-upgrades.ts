@@ -53,7 +53,7 @@ export class AgentUpgrades {
   ): Promise<void> {
     if (request.login !== undefined && isEdgeNode(node))
       throw new DavitError("invalid_input", `cannot upgrade ${node.name} with a login: it is an edge node`, {
-        hint: `if its agent does not work, run davit node invite ${node.name}, and join again with a new binary`,
+        hint: `if its agent does not work, run \`davit node invite ${node.name}\`, and join again with a new binary`,
       });
     const reportOrCancel = (progress: JoinProgress): void => {
       if (signal.aborted)
@@ -144,7 +144,7 @@ export class AgentUpgrades {
             ? "its agent is connected, but its network is not ready"
             : `its agent does not answer: ${coordinator.statusMessageOf(id)}`;
         throw new DavitError("timeout", `${name} is not ready ${timeoutMs / 1_000} s after its upgrade: ${reason}`, {
-          hint: `see davit node ls, and on the host: journalctl -u ${AGENT_UNIT_NAME}`,
+          hint: `see \`davit node ls\`, and on the host: \`journalctl -u ${AGENT_UNIT_NAME}\``,
         });
       }
       await clock.sleep(POLL_INTERVAL_MS);
@@ -161,6 +161,6 @@ async function checkInstalledBinary(shell: HostCommands, sha256: string): Promis
   throw new DavitError(
     "bootstrap_failed",
     `cannot upgrade ${shell.target}: the new agent did not start, so the previous one is running again`,
-    { hint: `see journalctl -u ${AGENT_UNIT_NAME} on the host, then run the same command again` },
+    { hint: `see \`journalctl -u ${AGENT_UNIT_NAME}\` on the host, then run the same command again` },
   );
 }

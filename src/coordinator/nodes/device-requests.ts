@@ -94,7 +94,7 @@ async function answer(input: DeviceRequestsInput, invitation: NodeInvitation, { 
       return await finishJoin(input, invitation.nodeId, parse(statusSchema, body));
     default:
       throw new DavitError("not_supported", "cannot join: this davit is newer than the coordinator", {
-        hint: "use the coordinator's version on the device, or run davit upgrade first",
+        hint: "use the coordinator's version on the device, or run `davit upgrade` first",
       });
   }
 }
@@ -153,7 +153,7 @@ async function register(
     nodeAtAddress === undefined
       ? describeReplacedNodes(state, id)
       : [
-          `warning: ${nodeAtAddress.name} is connected and has the same address in this site. If this device is in another place, run davit node update ${name} --site SITE`,
+          `warning: ${nodeAtAddress.name} is connected and has the same address in this site. If this device is in another place, run \`davit node update ${name} --site SITE\``,
         ];
   const notes = [result.dataMessage, ...addressNotes];
   return { mesh, gateways, notes: notes.filter((text) => text !== "") };

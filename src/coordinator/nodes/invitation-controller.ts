@@ -92,7 +92,7 @@ export class InvitationController extends Controller {
     const gateways = this.#readyGateways();
     if (gateways.length === 0)
       throw new DavitError("unavailable", `cannot invite ${name}: no gateway is connected`, {
-        hint: "see davit node ls",
+        hint: "see `davit node ls`",
       });
     for (const gateway of gateways) {
       // A gateway that does not answer now is no reason to refuse: the device can use another.
@@ -114,7 +114,7 @@ export class InvitationController extends Controller {
         where: gateway.name,
         message: this.#failures.get(gateway.id) ?? "it does not answer",
       })),
-      hint: "see davit node ls, then run the same command again",
+      hint: "see `davit node ls`, then run the same command again",
     });
   }
 

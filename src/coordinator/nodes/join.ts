@@ -259,7 +259,7 @@ export class NodeJoiner {
           "timeout",
           `cannot join ${name}: its agent is running, but did not connect within ${READY_TIMEOUT_MS / 1_000} s: ${connections.statusMessageOf(id) || "no heartbeat arrived"}`,
           {
-            hint: `davit node ls shows when it is ready; on the host: journalctl -u davit-agent`,
+            hint: `\`davit node ls\` shows when it is ready; on the host: \`journalctl -u davit-agent\``,
           },
         );
       }
@@ -277,7 +277,7 @@ export class NodeJoiner {
     const deadlineMs = clock.bootMs() + ROUTES_TIMEOUT_MS;
     while (!connections.connectionStatusOf(id).isReadyWithRoutes) {
       if (clock.bootMs() > deadlineMs)
-        return `${name} has joined, but has not set up its network; see why: davit node inspect ${name}`;
+        return `${name} has joined, but has not set up its network; see why: \`davit node inspect ${name}\``;
       await clock.sleep(POLL_INTERVAL_MS);
     }
     // A node that joins at the same time, and is not this far yet, will wait for this one.
@@ -300,8 +300,8 @@ export class NodeJoiner {
     report({ step: "volumes", state: "started", message: "read the histories of its volumes", elapsedMs: 0 });
     while (isAwaited() && clock.bootMs() - startedMs < READY_TIMEOUT_MS) await clock.sleep(POLL_INTERVAL_MS);
     const message = isAwaited()
-      ? "it has volumes of another cluster, and has not reported them yet: do not deploy until davit volume ls lists them"
-      : "it has volumes of another cluster: davit volume ls lists them, and a deployment uses their newest data";
+      ? "it has volumes of another cluster, and has not reported them yet: do not deploy until `davit volume ls` lists them"
+      : "it has volumes of another cluster: `davit volume ls` lists them, and a deployment uses their newest data";
     report({ step: "volumes", state: "done", message, elapsedMs: clock.bootMs() - startedMs });
   }
 
@@ -367,7 +367,7 @@ function existingNodeFromError(state: State, { host, port }: JoinRequest, error:
 export function describeReplacedNodes(state: State, id: NodeId): readonly string[] {
   const joined = state.node.get(id);
   return (joined === undefined ? [] : nodesAtSameAddress(state, joined)).map(
-    ({ name }) => `${name} had this address before. If this host replaces it, run davit node rm --force ${name}`,
+    ({ name }) => `${name} had this address before. If this host replaces it, run \`davit node rm --force ${name}\``,
   );
 }
 

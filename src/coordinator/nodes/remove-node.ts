@@ -133,7 +133,7 @@ function describeRemainingVolumes(state: State, volumes: readonly Volume[]): str
   });
   return [
     `the host keeps the data of ${descriptions.join(", ")}`,
-    "to use this data again, add the host again (davit node add, or davit node invite for an edge node). If the host is gone for good, davit status shows what is left of each volume",
+    "to use this data again, add the host again (`davit node add`, or `davit node invite` for an edge node). If the host is gone for good, `davit status` shows what is left of each volume",
   ].join("; ");
 }
 
@@ -189,7 +189,7 @@ async function waitForDrain(
           ? "the files of its services have been moving"
           : `${remaining.length} of its tasks are still there, and none has stopped`;
       throw new DavitError("timeout", `cannot remove ${node.name}: ${obstacle} for ${DRAIN_TIMEOUT_MS / 1_000} s`, {
-        hint: `list these tasks with davit ps --node ${node.name}, or use --force to remove the node anyway. It stays drained until you run davit node activate ${node.name}`,
+        hint: `list these tasks with \`davit ps --node ${node.name}\`, or use --force to remove the node anyway. It stays drained until you run \`davit node activate ${node.name}\``,
       });
     }
     await clock.sleep(DRAIN_POLL_INTERVAL_MS);

@@ -58,7 +58,7 @@ function checkIsDead(input: Input, { id, name, edge }: Node, isAtSameAddress: bo
   const [world, pair] = [input.world(), input.standby.view()];
   const { needsUpgrade, rejectionReason, pause, failure } = input.nodeSessionStatus(id);
   if (edge !== undefined)
-    throw refusal(name, "it is an edge node", `run davit node rm --force ${name}, then invite the new device`);
+    throw refusal(name, "it is an edge node", `run \`davit node rm --force ${name}\`, then invite the new device`);
   if (world.presence.get(id) === "ready") throw refusal(name, "it is connected", "choose another name with --name");
   if (id === input.ownNodeId() || (pair.standby === name && pair.isPaired))
     throw refusal(name, "a coordinator runs on its host");
@@ -68,17 +68,17 @@ function checkIsDead(input: Input, { id, name, edge }: Node, isAtSameAddress: bo
   const isJumpHostAtFault =
     failure?.kind === "jump_host_unreachable" || (failure?.kind === "host_key_changed" && failure.isJumpHost);
   if (!isAtSameAddress && !isConfirmedDead && (isJumpHostAtFault || !isLost(world, id)))
-    throw refusal(name, "it may still be running", `if its host is off, first run davit node confirm-dead ${name}`);
+    throw refusal(name, "it may still be running", `if its host is off, first run \`davit node confirm-dead ${name}\``);
 }
 
 /** A node is also lost if only its agent has stopped. Its containers then still run. */
 async function checkHostIsGone(links: AccessLinks, old: Node, report: (progress: JoinProgress) => void): Promise<void> {
   report({ step: "connect", state: "started", message: `check that the old ${old.name} is gone`, elapsedMs: 0 });
   if ((await links.readHostKeys(old).catch(() => undefined)) === undefined) return;
-  const hint = "run systemctl restart davit-agent there, or turn that host off";
+  const hint = "run `systemctl restart davit-agent` there, or turn that host off";
   throw refusal(old.name, `its host still answers at ${old.address.host}`, hint);
 }
 
-function refusal(name: string, reason: string, hint = "davit status shows what to do"): DavitError {
+function refusal(name: string, reason: string, hint = "`davit status` shows what to do"): DavitError {
   return new DavitError("conflict", `cannot replace ${name}: ${reason}`, { hint });
 }

@@ -251,11 +251,11 @@ export class PairMember {
     this.#checkActing();
     const primary = this.#roles?.primary;
     if (primary === undefined)
-      throw new DavitError("not_found", "cannot switch: there is no standby", { hint: "davit standby add NODE" });
+      throw new DavitError("not_found", "cannot switch: there is no standby", { hint: "`davit standby add NODE`" });
     const cause = primary.switchoverProblem();
     if (cause === undefined) return;
     const { message, command = "davit standby ls" } = this.#describe(cause);
-    throw new DavitError("not_yet", `cannot switch: ${message}`, { hint: command });
+    throw new DavitError("not_yet", `cannot switch: ${message}`, { hint: `\`${command}\`` });
   }
 
   /** Ends this process, so that the standby takes over. */
@@ -361,7 +361,7 @@ export class PairMember {
         "conflict",
         `cannot add the standby: ${localData.nameOf(pairRecord.standby)} is the standby already`,
         {
-          hint: `remove it first: davit standby rm ${localData.nameOf(pairRecord.standby)}`,
+          hint: `remove it first: \`davit standby rm ${localData.nameOf(pairRecord.standby)}\``,
         },
       );
     const initialRecord = { id: idFromBytes(this.#input.random.bytes(ID_BYTES)), term: 1, primary, standby, votes: [] };
@@ -394,7 +394,7 @@ export class PairMember {
   #stopActing(reason: string, ErrorClass: typeof DavitError = DavitError): DavitError | undefined {
     if (this.#stopReason !== undefined) return undefined;
     this.#stopReason = new ErrorClass("unavailable", `this coordinator stops acting, because ${reason}`, {
-      hint: "a change that was not answered may or may not have been saved. davit standby ls shows the primary",
+      hint: "a change that was not answered may or may not have been saved. `davit standby ls` shows the primary",
     });
     this.#roles?.stop(this.#stopReason);
     return this.#stopReason;

@@ -14,7 +14,7 @@ export async function forceTakeover(store: PairMemberStore): Promise<PairRecord>
   const identity = await readMemberIdentity(store, pairRecord);
   if (pairRecord === undefined || identity === undefined)
     throw new DavitError("not_found", "cannot take over: this machine has no data of a primary or a standby", {
-      hint: "run this command on the other member. Or restore from a backup: davit restore FILE",
+      hint: "run this command on the other member. Or restore from a backup: `davit restore FILE`",
     });
   await store.putPairRecord(recordForForcedTakeover(pairRecord, identity.node));
   return pairRecord;
@@ -35,7 +35,7 @@ export async function readMemberIdentity(
     "storage_failed",
     `cannot use the data directory: its database belongs to a coordinator with a standby, but ${MEMBER_FILE} is missing or does not match`,
     {
-      hint: "if the other member works, run davit standby add NODE there. Otherwise restore a backup: davit restore FILE",
+      hint: "if the other member works, run `davit standby add NODE` there. Otherwise restore a backup: `davit restore FILE`",
     },
   );
 }

@@ -162,7 +162,7 @@ async function rebuild(
 
 function noDataError(dataDir: string): DavitError {
   return new DavitError("not_found", `cannot restore: ${dataDir} contains no coordinator data`, {
-    hint: "name a backup: davit restore FILE",
+    hint: "name a backup: `davit restore FILE`",
   });
 }
 

@@ -118,12 +118,12 @@ export class CoordinatorVotes {
 }
 
 function describeRefusal(name: string): string {
-  const command = `cd ${STATE_DIR} && rm -rf ${COORDINATOR_STATE_FILES.join(" ")} && systemctl restart davit-agent`;
-  return `refuses this coordinator, because it has accepted another coordinator. To keep this coordinator, stop the other (on its host: systemctl disable --now davit), then run as root on ${name}: ${command}`;
+  const command = `\`cd ${STATE_DIR} && rm -rf ${COORDINATOR_STATE_FILES.join(" ")} && systemctl restart davit-agent\``;
+  return `refuses this coordinator, because it has accepted another coordinator. To keep this coordinator, stop the other (on its host: \`systemctl disable --now davit\`), then run as root on ${name}: ${command}`;
 }
 
 function describeUnprovenRefusal(name: string): string {
-  return `refuses this coordinator, but cannot prove that it has accepted another one. Its files may be damaged, or somebody else may control it. To shut it out, run davit node rm --force ${name}`;
+  return `refuses this coordinator, but cannot prove that it has accepted another one. Its files may be damaged, or somebody else may control it. To shut it out, run \`davit node rm --force ${name}\``;
 }
 
 function refusedByMajorityError({ refusingNodeNames, voterCount }: Acceptance): DavitError {
@@ -131,7 +131,7 @@ function refusedByMajorityError({ refusingNodeNames, voterCount }: Acceptance): 
     "forked_history",
     `the cluster refuses this coordinator, because its data is old: ${refusingNodeNames.length} of ${voterCount} nodes (${refusingNodeNames.join(", ")}) have accepted another coordinator`,
     {
-      hint: "a coordinator with newer data has run this cluster: use that one. If its data is lost for good, run davit restore here: it shows what the nodes run, and makes them accept this coordinator's data",
+      hint: "a coordinator with newer data has run this cluster: use that one. If its data is lost for good, run `davit restore` here: it shows what the nodes run, and makes them accept this coordinator's data",
     },
   );
 }

@@ -181,7 +181,7 @@ export class NodeSession {
         "unauthenticated",
         `cannot connect to ${this.node.name}: the agent at its address is node ${challenge.nodeId}`,
         {
-          hint: `run davit node rm --force ${this.node.name}, then add the host again`,
+          hint: `run \`davit node rm --force ${this.node.name}\`, then add the host again`,
         },
       );
     }
@@ -419,7 +419,7 @@ export class NodeSession {
 function incompatibleAgentError({ name }: Node, { protocol, agentVersion }: Challenge): DavitError {
   const advice =
     protocol < HANDSHAKE_VERSION
-      ? "is too old for this coordinator: run davit upgrade"
-      : "is newer than this coordinator and does not work with it: run davit upgrade with the newest davit";
+      ? "is too old for this coordinator: run `davit upgrade`"
+      : "is newer than this coordinator and does not work with it: run `davit upgrade` with the newest davit";
   return new DavitError("not_supported", `cannot connect to ${name}: its agent (version ${agentVersion}) ${advice}`);
 }

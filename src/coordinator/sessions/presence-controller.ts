@@ -187,7 +187,7 @@ export class PresenceController extends Controller {
   #emitFailoverEvent(isSuspended: boolean): void {
     const { queue, log } = this.context;
     const message = isSuspended
-      ? "failover is suspended: more than half of the nodes stopped responding at the same time, so the coordinator itself may be cut off. Run davit node ls. If a node is really dead, run davit node confirm-dead NODE"
+      ? "failover is suspended: more than half of the nodes stopped responding at the same time, so the coordinator itself may be cut off. Run `davit node ls`. If a node is really dead, run `davit node confirm-dead NODE`"
       : "failover is active again: enough nodes respond";
     log.warn(message);
     const cluster = findCluster(queue.state);

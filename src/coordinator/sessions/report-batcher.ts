@@ -243,7 +243,7 @@ function taskEvent(state: State, task: Task, status: TaskStatus): EventDraft {
 function newContainerEvent(state: State, task: Task, status: TaskStatus): EventDraft {
   const event = taskEvent(state, task, status);
   const where = `${taskName(task, state)} on ${state.node.get(task.nodeId ?? "")?.name ?? task.nodeId}`;
-  const message = `${where}: its container cannot start again, so davit tries a new one. The old one is kept until the next update or davit restart; to get its files, run docker cp ${status.keptContainer}:PATH . on that node`;
+  const message = `${where}: its container cannot start again, so davit tries a new one. The old one is kept until the next update or \`davit restart\`; to get its files, run \`docker cp ${status.keptContainer}:PATH .\` on that node`;
   return { ...event, type: "task.container_replaced", message };
 }
 

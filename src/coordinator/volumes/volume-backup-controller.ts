@@ -459,7 +459,7 @@ export class VolumeBackupController extends Controller {
     if (!isRepositoryMissing(await list().then(() => "", reasonOf))) return;
     throw new DavitError(
       "conflict",
-      `${repositoryText} no longer has the backups of ${other.name}, so its disk may not be mounted. To make a new repository there anyway: davit volume backup ${volume.name} --force`,
+      `${repositoryText} no longer has the backups of ${other.name}, so its disk may not be mounted. To make a new repository there anyway: \`davit volume backup ${volume.name} --force\``,
     );
   }
 
@@ -565,7 +565,7 @@ function describeNewData({ addedBytes, bytes }: { readonly addedBytes: number; r
 }
 
 function unreadableError({ kind, reason }: Exclude<BackupReadiness, { kind: "proceed" }>): DavitError {
-  const hint = "try again when that node answers: davit node ls";
+  const hint = "try again when that node answers: `davit node ls`";
   return new DavitError("unavailable", `the repository cannot be read: ${reason}`, kind === "wait" ? { hint } : {});
 }
 

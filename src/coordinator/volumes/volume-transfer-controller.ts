@@ -220,7 +220,7 @@ export class VolumeTransferController extends Controller {
         ? await keepUnfinishedMove(this.#input.store, move, node, volumes).catch(() => undefined)
         : undefined;
     const noteOn = (kept: string): string =>
-      `. What had arrived on ${node.name} stays as ${kept} until you run davit volume prune. It may be newer than the data in use, but it may be incomplete`;
+      `. What had arrived on ${node.name} stays as ${kept} until you run \`davit volume prune\`. It may be newer than the data in use, but it may be incomplete`;
     await queue.commit(
       names === undefined
         ? endMoveAndKeepData(move, `${reason}${noteOn("old data, which davit lists when that node answers,")}`)

@@ -59,8 +59,8 @@ export function reportedHoldsOf(record: VolumeBackup): readonly BackupHold[] {
 export function lastBackupWarnings(volume: string, record: VolumeBackup): readonly string[] {
   const holdWarnings = reportedHoldsOf(record).map((hold) =>
     hold.cause === "data_loss"
-      ? `old backups are not removed, because after backup ${hold.snapshot} most of the volume's data was deleted or rewritten, or its disk went back to an earlier state. If data is missing, look for a newer copy in davit volume ls, or run davit volume restore ${volume} --snapshot ${hold.snapshot}. If the data is right, run davit volume backup ${volume} --force`
-      : `old backups are not removed, because the coordinator was restored and may have an outdated keep. Deploy the stack again, or run davit volume backup ${volume} --force`,
+      ? `old backups are not removed, because after backup ${hold.snapshot} most of the volume's data was deleted or rewritten, or its disk went back to an earlier state. If data is missing, look for a newer copy in \`davit volume ls\`, or run \`davit volume restore ${volume} --snapshot ${hold.snapshot}\`. If the data is right, run \`davit volume backup ${volume} --force\``
+      : `old backups are not removed, because the coordinator was restored and may have an outdated keep. Deploy the stack again, or run \`davit volume backup ${volume} --force\``,
   );
   return [...(record.lastBackup?.warnings ?? []), ...holdWarnings];
 }

@@ -93,7 +93,7 @@ export function keptBackupsNote(volume: string, { snapshot, isIncomplete, mayBeF
       : "To let it delete them, force";
   const backups =
     isIncomplete === true
-      ? `an incomplete backup and older ones (see davit volume snapshots ${volume})`
+      ? `an incomplete backup and older ones (see \`davit volume snapshots ${volume}\`)`
       : `backup ${snapshot} and older ones`;
-  return `${backups} may have data that the volume lacks, so the setting 'keep' does not delete them. ${condition} one more backup: davit volume backup ${volume} --force`;
+  return `${backups} may have data that the volume lacks, so the setting 'keep' does not delete them. ${condition} one more backup: \`davit volume backup ${volume} --force\``;
 }

@@ -53,9 +53,9 @@ export function missingLoginAdvice(volume: Volume, record: VolumeBackup): string
   const command = `davit volume backup ${volume.name} --to ${quoteWord(repository)}`;
   const { kind } = parseRepository(repository) ?? {};
   if (kind === "sftp")
-    return `Store a private SSH key for the account with davit secret create backup_key FILE, then run ${command} --ssh-key backup_key`;
+    return `Store a private SSH key for the account with \`davit secret create backup_key FILE\`, then run \`${command} --ssh-key backup_key\``;
   const [id, key] = S3_KEY_VARIABLES;
   return kind === "s3"
-    ? `Store the keys with davit secret create s3_id and davit secret create s3_key, then run ${command} --secret-env ${id}=s3_id --secret-env ${key}=s3_key`
+    ? `Store the keys with \`davit secret create s3_id\` and \`davit secret create s3_key\`, then run \`${command} --secret-env ${id}=s3_id --secret-env ${key}=s3_key\``
     : undefined;
 }

@@ -102,7 +102,7 @@ function apartWarnings(volumes: readonly string[]): readonly string[] {
 }
 
 function liveWarning(reason: string): string {
-  return `the backup is not crash-consistent, so a database in it may be damaged: ${reason}. For a large, busy database, back up a dump with 'before'; for plain files, 'pause: false' ends this warning (davit help volume-backups)`;
+  return `the backup is not crash-consistent, so a database in it may be damaged: ${reason}. For a large, busy database, back up a dump with 'before'; for plain files, 'pause: false' ends this warning (\`davit help volume-backups\`)`;
 }
 
 type Linkable = { readonly node: string; readonly services: readonly { readonly id: string }[] };
@@ -125,6 +125,6 @@ export function stackMomentWarnings(moments: readonly (MomentResult & { readonly
   const groups = new Set(moments.map(({ volumes }) => volumes.toSorted().join(" and ")));
   if (groups.size <= 1 || live.length > 0) return live;
   return [
-    `one pause was not enough for the whole stack, so these show different moments: ${[...groups].join("; ")}. Leave out large data that changes often with davit backup --exclude, or back up a dump (davit help volume-backups)`,
+    `one pause was not enough for the whole stack, so these show different moments: ${[...groups].join("; ")}. Leave out large data that changes often with \`davit backup --exclude\`, or back up a dump (\`davit help volume-backups\`)`,
   ];
 }

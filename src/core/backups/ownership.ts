@@ -38,7 +38,7 @@ export function checkForeignBackups(
   // The user has moved the volume's own backups to this repository.
   if (snapshots.some(({ id }) => id === lastOwnSnapshot(record))) return undefined;
   const backupCountText = `${snapshots.length} ${snapshots.length === 1 ? "backup" : "backups"}`;
-  return `the volume is new to davit, but ${repository} has ${backupCountText} of an earlier volume named ${volume}, which new backups could displace. If the volume lacks that data: davit volume restore ${volume} --from ${repository}. If it has the right data, as after a restore of the coordinator: davit volume backup ${volume} --force`;
+  return `the volume is new to davit, but ${repository} has ${backupCountText} of an earlier volume named ${volume}, which new backups could displace. If the volume lacks that data: \`davit volume restore ${volume} --from ${repository}\`. If it has the right data, as after a restore of the coordinator: \`davit volume backup ${volume} --force\``;
 }
 
 /**

@@ -16,7 +16,7 @@ export function backupSettingsErrors(state: State, volume: Volume): readonly str
   const { backup } = volume;
   if (backup === undefined) return [];
   const missingSecrets = missingBackupSecrets(state, volume).map(
-    (name) => `the secret ${name} does not exist: create it with davit secret create ${name}`,
+    (name) => `the secret ${name} does not exist: create it with \`davit secret create ${name}\``,
   );
   const uncopyable = uncopyableReason(volume);
   const nodeCount = dataNodesOf(state.volumePin.get(volume.id)).length;

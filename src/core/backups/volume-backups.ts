@@ -20,7 +20,7 @@ const DAMAGE_PATTERN =
   /ciphertext verification failed|(invalid|wrong) data returned|<data\/\w+>[^;]*(does not exist|no such file)/i;
 
 export const DAMAGE_ADVICE =
-  "new backups in this repository can be damaged too, because restic does not store the same data twice. Back up to another repository (x-davit.backup.repository, or --to) and verify that backup; restic check --read-data lists the damage";
+  "new backups in this repository can be damaged too, because restic does not store the same data twice. Back up to another repository (x-davit.backup.repository, or --to) and verify that backup; `restic check --read-data` lists the damage";
 
 /**
  * The text appended to the error message if a restore with `--delete-previous` fails. Any of the restore's attempts may
@@ -55,7 +55,7 @@ export function describeMissingBackup({ cause, repository }: NonNullable<VolumeB
 }
 
 export function addRepositoryNodeRemedy(node: string): string {
-  return `Add a host with davit node add --name ${node} root@HOST, or choose another repository.`;
+  return `Add a host with \`davit node add --name ${node} root@HOST\`, or choose another repository.`;
 }
 
 export function indicatesRepositoryDamage(message: string): boolean {
@@ -131,14 +131,14 @@ export function isSameSnapshot(a: string, b: string): boolean {
 }
 
 export function emptyVolumeErrorMessage(volume: string): string {
-  return `the volume is empty, but its last backup is not, and empty backups could push that backup out of the repository. To get the data back, first look in davit volume ls: a second copy is kept as ${volume}.replaced-ID, may be newer than the backup, and can be brought back with 'davit volume use'. Otherwise: davit volume restore ${volume}. To back up the empty volume: davit volume backup ${volume} --force`;
+  return `the volume is empty, but its last backup is not, and empty backups could push that backup out of the repository. To get the data back, first look in \`davit volume ls\`: a second copy is kept as ${volume}.replaced-ID, may be newer than the backup, and can be brought back with \`davit volume use\`. Otherwise: \`davit volume restore ${volume}\`. To back up the empty volume: \`davit volume backup ${volume} --force\``;
 }
 
 /** The backup with which a new one is compared. */
 export type PreviousBackup = NonNullable<VolumeBackup["lastBackup"]>;
 
 export function newerBackupWarning(volume: string, { repository }: BackupNote): string {
-  return `its last backup is in ${repository}, but the coordinator was restored to a state without that repository. To go on with it, deploy the stack again or run davit volume backup ${volume} --to ${repository}. To read it, run davit volume restore ${volume} --from ${repository}`;
+  return `its last backup is in ${repository}, but the coordinator was restored to a state without that repository. To go on with it, deploy the stack again or run \`davit volume backup ${volume} --to ${repository}\`. To read it, run \`davit volume restore ${volume} --from ${repository}\``;
 }
 
 /** Whether restic has refused the password. */
@@ -147,7 +147,7 @@ export function isWrongPassword(message: string): boolean {
 }
 
 export const WRONG_PASSWORD_ADVICE =
-  "Keep the repository: its backups need the password that it was made with, or the recovery key of the cluster that made them. Put that into a secret and name it in x-davit.backup.password or with --password-secret, or choose another repository. See davit help volume-backups";
+  "Keep the repository: its backups need the password that it was made with, or the recovery key of the cluster that made them. Put that into a secret and name it in x-davit.backup.password or with --password-secret, or choose another repository. See `davit help volume-backups`";
 
 /** Returns the backup record of a volume, or an empty one if none is stored. */
 export function backupRecordOf(state: State, id: VolumeId): VolumeBackup {

@@ -25,7 +25,7 @@ export function builtImageViolations(before: State, after: State, scope: StackSc
         {
           what: `uses the image ${name}, which was not pushed for it, and has no digest from Docker Hub`,
           grant: grantOf("image", name.replace(/:[^:/]*$/, "")),
-          remedy: `push your own image with davit image push --stack ${scope.stack} IMAGE. For one of Docker Hub, write NAME@sha256:DIGEST`,
+          remedy: `push your own image with \`davit image push --stack ${scope.stack} IMAGE\`. For one of Docker Hub, write NAME@sha256:DIGEST`,
         },
       ]),
     );

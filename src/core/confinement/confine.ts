@@ -234,7 +234,7 @@ function withVersion(before: State, after: State, violation: Violation, hasFile:
   return {
     ...violation,
     what: `in version ${version}, to which this would return, ${violation.what}`,
-    remedy: `choose another version from davit rollout history ${name} for davit service rollback ${name} --to N`,
+    remedy: `choose another version from \`davit rollout history ${name}\` for \`davit service rollback ${name} --to N\``,
   };
 }
 
@@ -341,8 +341,8 @@ function refusalHint(state: State, scope: StackScope, violations: readonly Viola
     ({ grant = "", isInEarlierVersion }) => isInEarlierVersion === true && !current.has(grant),
   );
   const removal = isBeingReplaced
-    ? "wait until the tasks of that version have stopped. If its update does not end, ask an admin to finish it, or remove the service with davit service rm"
-    : "remove the service with davit service rm, wait until its tasks have stopped, and deploy without this";
+    ? "wait until the tasks of that version have stopped. If its update does not end, ask an admin to finish it, or remove the service with `davit service rm`"
+    : "remove the service with `davit service rm`, wait until its tasks have stopped, and deploy without this";
   const own = [...new Set(violations.map((one) => (needsRemoval(one) ? undefined : one.remedy)))];
   // Advice with an exception adds nothing to the same advice without one.
   const specific = own.filter((text) => text !== undefined && !own.some((other) => text.startsWith(`${other}, `)));
@@ -351,7 +351,7 @@ function refusalHint(state: State, scope: StackScope, violations: readonly Viola
   const remedies = [...specific, ...(own.includes(undefined) ? [general] : [])].join(", and ");
   const grants = grantsFor(violations.filter(({ isOnlyRemedy }) => isOnlyRemedy !== true)).filter(isValidGrant);
   if (grants.length === 0) return remedies;
-  const request = `ask an admin for: davit grant add ${scope.stack} ${renderGrants(grants)}`;
+  const request = `ask an admin for: \`davit grant add ${scope.stack} ${renderGrants(grants)}\``;
   // A removal stops a service that works, so it comes last.
   if (violations.some(needsRemoval) && !isBeingReplaced) return `${request}\nOr ${remedies}`;
   return `${remedies}, or ${request}`;

@@ -55,7 +55,7 @@ export function refusalOf(
 
 function textsOf(one: Exposure): { readonly message: string; readonly hint: string } {
   const { stack = "" } = one;
-  const grant = `davit grant add ${stack} ${renderGrants("name" in one ? [grantOf(one.kind, one.name)] : one.grants)}`;
+  const grant = `\`davit grant add ${stack} ${renderGrants("name" in one ? [grantOf(one.kind, one.name)] : one.grants)}\``;
   switch (one.cause) {
     case "setting":
       return {
@@ -65,7 +65,7 @@ function textsOf(one: Exposure): { readonly message: string; readonly hint: stri
     case "secret_value":
       return {
         message: `a confined token may have deployed it, and ${stack} lacks the grant ${one.grants.join(", ")}`,
-        hint: `first remove the service with davit service rm ${one.service}, or deploy it without the secret. Or let the token have the secret: ${grant}`,
+        hint: `first remove the service with \`davit service rm ${one.service}\`, or deploy it without the secret. Or let the token have the secret: ${grant}`,
       };
     case "captured_name":
       return {
@@ -85,7 +85,7 @@ function textsOf(one: Exposure): { readonly message: string; readonly hint: stri
     case "disputed_name":
       return {
         message: `the confined stack ${stack} uses it in ${one.services.join(", ")}, but does not own it and has no grant for it`,
-        hint: `run davit service rm ${one.services.join(" ")}, and wait until the tasks have stopped. ${one.isUnclaimed ? `If the data belongs to ${stack}, deploy ${stack} instead. ` : ""}To share it: ${grant}`,
+        hint: `run \`davit service rm ${one.services.join(" ")}\`, and wait until the tasks have stopped. ${one.isUnclaimed ? `If the data belongs to ${stack}, deploy ${stack} instead. ` : ""}To share it: ${grant}`,
       };
   }
 }

@@ -3,6 +3,7 @@
 
 import { deepEqual } from "../base/canonical.ts";
 import { withoutSuggestions } from "../base/closest-match.ts";
+import { replaceCommands } from "../base/commands-in-text.ts";
 import { DavitError } from "../base/errors.ts";
 import { hideInLegacyPhrases, legacyNameLists, type PhraseReader } from "../facts/services/legacy-texts.ts";
 import { fitsOneStack } from "../grants/stack-scope.ts";
@@ -18,9 +19,7 @@ const USED_BY_OTHERS_HINT = "another stack uses it, so leave it as it is, or ask
 const HIDDEN = "(hidden)";
 /** A name, without the suffix of a task or a replica's volume. */
 const NAME = /(stack )?([a-zA-Z0-9][\w-]*(?:\.[a-zA-Z_][\w-]*)*)/g;
-/** Matches a recommended command that has a hidden name among its arguments, so that nobody could run it. */
-const COMMAND_WITH_HIDDEN_NAME =
-  /davit (?:service|volume|stack|secret|network|job|rollout|node|grant|image|logs|ps)(?: (?!or |and )[\w=/-]+){0,5}[ =]\(hidden\)(?:(?! or | and |[.,;:)](?: |$)).)*/g;
+const HIDDEN_COMMAND = "(a command for another stack: ask an admin)";
 const LOOPBACK_ADDRESS = /^(127\.|::1$)/;
 /** The names of commands and flags stay as they were released, however the advice around them is worded. */
 const ADMIN_COMMAND =
@@ -63,15 +62,17 @@ export function textFilter(state: State, pattern: string, formerNames: readonly 
     mayHaveBackupsOf: (volume) => fitsOneStack(volume) || isGranted(grants, `volume=${volume}`),
   };
   const hideAddresses = addressHider(state, grants);
-  return filterOf((text) =>
-    hideAddresses(
-      hideInLegacyPhrases(withoutSuggestions(text, isHiddenSuggestion), reader)
-        .replaceAll(NAME, (match, prefix: string | undefined, name: string) =>
-          isHiddenName(name, prefix) ? `${prefix ?? ""}${HIDDEN}` : match,
-        )
-        .replaceAll(COMMAND_WITH_HIDDEN_NAME, "(a command for another stack: ask an admin)"),
-    ),
-  );
+  return filterOf((text) => {
+    const withoutNames = hideInLegacyPhrases(withoutSuggestions(text, isHiddenSuggestion), reader).replaceAll(
+      NAME,
+      (match, prefix: string | undefined, name: string) =>
+        isHiddenName(name, prefix) ? `${prefix ?? ""}${HIDDEN}` : match,
+    );
+    // Nobody could run a command with a hidden name among its arguments.
+    return hideAddresses(
+      replaceCommands(withoutNames, (command) => (command.includes(HIDDEN) ? HIDDEN_COMMAND : undefined)),
+    );
+  });
 }
 
 /** Returns the filter that hides only the addresses of nodes, for texts that name no objects of other stacks. */

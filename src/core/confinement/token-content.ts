@@ -97,7 +97,7 @@ export function tokenContentOf(state: State, service: Service, supplied: Supplie
     contents.push({
       key: "version",
       cause: "it would keep what a confined token may have deployed, such as commands, hooks and variables",
-      remedy: "deploy the whole service from your own Compose file with davit deploy",
+      remedy: "deploy the whole service from your own Compose file with `davit deploy`",
     });
   const volumeNames = [...state.volume.values()]
     .filter((volume) => volume.hasCommandsFromConfinedToken === true && !hasSuppliedCommands(volume, supplied))
@@ -107,7 +107,7 @@ export function tokenContentOf(state: State, service: Service, supplied: Supplie
     contents.push({
       key: `volume ${name}`,
       cause: `a confined token has set the backup commands of its volume ${name}`,
-      remedy: `declare ${name} in your own Compose file, with your own x-davit.backup or none, and run davit deploy`,
+      remedy: `declare ${name} in your own Compose file, with your own x-davit.backup or none, and run \`davit deploy\``,
     });
   return contents;
 }
@@ -116,9 +116,9 @@ export function tokenContentOf(state: State, service: Service, supplied: Supplie
 function tokenImageOf(state: State, stack: string | undefined, reference: string): readonly TokenContent[] {
   const key = `${stack ?? ""}/${reference}`;
   const image = state.image.get(key);
-  const trust = `If you trust it, run davit deploy with image: ${reference}`;
+  const trust = `If you trust it, run \`davit deploy\` with image: ${reference}`;
   if (image?.isFromConfinedToken === true) {
-    const remedy = `remove that image with davit image rm --stack ${stack} ${image.name}. ${trust}`;
+    const remedy = `remove that image with \`davit image rm --stack ${stack} ${image.name}\`. ${trust}`;
     return [{ key, cause: `a confined token has pushed its image ${image.name}`, remedy }];
   }
   if (image !== undefined || !isClusterImage(reference)) return [];

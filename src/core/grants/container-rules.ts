@@ -117,7 +117,7 @@ function imageRule(image: string, scope: StackScope): readonly RequiredGrant[] {
 function notPushed(image: string, scope: StackScope): RequiredGrant {
   const name = grantedNameOf(image);
   const grant = grantOf("image", name);
-  const command = `davit image push --stack ${scope.stack} IMAGE`;
+  const command = `\`davit image push --stack ${scope.stack} IMAGE\``;
   if (!scope.images.isOwnerUnknownAfterRestore(image))
     return {
       what: `uses the image ${name}, which was not pushed for it`,

@@ -55,7 +55,7 @@ export function unknownSecretViolations(state: State, scope: StackScope, volume:
     .map((name) => ({
       what: `names the secret ${name}, which does not exist`,
       grant: grantOf("secret", name),
-      remedy: `create it first: davit secret create ${name} --stack ${scope.stack}`,
+      remedy: `create it first: \`davit secret create ${name} --stack ${scope.stack}\``,
     }));
   return findMissingGrants(scope, `volume ${volume.name}`, required);
 }
@@ -68,7 +68,7 @@ export function unknownSecretViolations(state: State, scope: StackScope, volume:
 export function storedRepositoryViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
   const { repository, login = {}, usedSettings } = state.volumeBackup.get(volume.id) ?? {};
   const repositories = volume.backup === undefined ? [repository ?? usedSettings?.repository ?? []].flat() : [];
-  const remedy = `back it up to a granted repository with davit volume backup ${volume.name} --to PLACE`;
+  const remedy = `back it up to a granted repository with \`davit volume backup ${volume.name} --to PLACE\``;
   // A backup to the recorded repository gets only its own login, even if the last backup had another.
   const keys = repository === undefined ? (usedSettings ?? {}) : login;
   const required = repositories
@@ -87,7 +87,7 @@ export function earlierBackupViolations(state: State, scope: StackScope, volume:
   if (repository === undefined || fitsOneStack(volume.name)) return [];
   if (ownsRepository(record, repository) || record.usedSettings?.repository === repository) return [];
   const what = `has made no backup in ${repository} yet, and earlier backups of that name may be another stack's`;
-  const remedy = `make its first backup with davit volume backup ${volume.name}, without --force. If that finds earlier backups, give the volume another name`;
+  const remedy = `make its first backup with \`davit volume backup ${volume.name}\`, without --force. If that finds earlier backups, give the volume another name`;
   return findMissingGrants(scope, `volume ${volume.name}`, [{ what, grant: grantOf("volume", volume.name), remedy }]);
 }
 
@@ -161,7 +161,7 @@ export function stackViolations(state: State, scope: StackScope, before = state)
 
 /** A container of `davit run` may come from another file than the deployed service, and ends by itself. */
 function blameOneOffContainer(violation: Violation): Violation {
-  const what = `has a container of davit run that ${violation.what}`;
+  const what = `has a container of \`davit run\` that ${violation.what}`;
   return {
     ...violation,
     what,

@@ -50,21 +50,21 @@ export function evaluatePeer(sourceName: string, measurement: PeerMeasurement, e
     return {
       verdict: "bad",
       problem: `${sourceName} gets no answer from ${name} at ${measurement.endpoint}, although both are in site ${edgeSite}`,
-      hint: `if ${name} is in another place, run davit node update ${name} --site SITE. If its address has changed, use --address. Otherwise check that it is on, and that no firewall in the site drops UDP to that port`,
+      hint: `if ${name} is in another place, run \`davit node update ${name} --site SITE\`. If its address has changed, use --address. Otherwise check that it is on, and that no firewall in the site drops UDP to that port`,
     };
   if (smallPackets.back === 0) return diagnoseUnreachablePeer(sourceName, measurement);
   if (largePackets.back === 0)
     return {
       verdict: "bad",
       problem: `large packets (${largePackets.bytes} bytes) from ${sourceName} to ${name} are lost, small ones arrive: something between them has a smaller MTU`,
-      hint: `lower the MTU of the hosts' links (ip link set dev LINK mtu 1400 on both hosts, and the same in their network configuration); the mesh adjusts its own MTU within a minute`,
+      hint: `lower the MTU of the hosts' links (\`ip link set dev LINK mtu 1400\` on both hosts, and the same in their network configuration); the mesh adjusts its own MTU within a minute`,
     };
   const lossRate = 1 - smallPackets.back / smallPackets.sent;
   if (lossRate > MAX_TOLERATED_LOSS)
     return {
       verdict: "poor",
       problem: `${Math.round(lossRate * 100)} % of the packets from ${sourceName} to ${name} are lost`,
-      hint: `check the connection between them: ping -f ${withoutBrackets(measurement.endpoint.replace(/:\d+$/, ""))} on ${sourceName}`,
+      hint: `check the connection between them: \`ping -f ${withoutBrackets(measurement.endpoint.replace(/:\d+$/, ""))}\` on ${sourceName}`,
     };
   return GOOD;
 }
@@ -80,7 +80,7 @@ function evaluateBetweenSites(
     return {
       verdict: "bad",
       problem: `no packets ${path} come back`,
-      hint: "davit site ls shows which sites are online, and which gateways they have reached. A site needs outgoing UDP to each gateway's mesh port",
+      hint: "`davit site ls` shows which sites are online, and which gateways they have reached. A site needs outgoing UDP to each gateway's mesh port",
     };
   if (full.back === 0)
     return {
@@ -104,23 +104,23 @@ function diagnoseUnreachablePeer(
     return {
       verdict: "bad",
       problem: `${name} has not sent its WireGuard key yet`,
-      hint: `see why: davit node ls, and \`journalctl -u davit-agent\` on ${name}`,
+      hint: `see why: \`davit node ls\`, and \`journalctl -u davit-agent\` on ${name}`,
     };
   if (respondsToPing === false)
     return {
       verdict: "bad",
       problem: `${name} does not answer ${sourceName} at ${host}, neither through the mesh nor outside of it`,
-      hint: `if davit node ls shows ${name} as connected, a firewall drops the packets: allow UDP port ${port} in the hosts' firewalls and security groups. Otherwise check that ${name} is running at ${host} (davit node inspect ${name})`,
+      hint: `if \`davit node ls\` shows ${name} as connected, a firewall drops the packets: allow UDP port ${port} in the hosts' firewalls and security groups. Otherwise check that ${name} is running at ${host} (\`davit node inspect ${name}\`)`,
     };
   if (encryption === "wireguard" && handshakeAgoS === undefined)
     return {
       verdict: "bad",
       problem: `there was never a WireGuard handshake between ${sourceName} and ${name}: packets to UDP ${endpoint} or their replies are lost`,
-      hint: `open UDP port ${port} in both directions, in the hosts' firewalls, security groups and routers. A host behind NAT needs a public endpoint (davit node update --endpoint)`,
+      hint: `open UDP port ${port} in both directions, in the hosts' firewalls, security groups and routers. A host behind NAT needs a public endpoint (\`davit node update --endpoint\`)`,
     };
   return {
     verdict: "bad",
     problem: `${sourceName} gets no answer from ${name} through the mesh${handshakeAgoS === undefined ? "" : `, although there was a handshake ${Math.round(handshakeAgoS)} s ago`}`,
-    hint: `check on both nodes that davit-agent is running, and that no firewall drops UDP port ${port} or packets from davit-wg (nft list ruleset)`,
+    hint: `check on both nodes that davit-agent is running, and that no firewall drops UDP port ${port} or packets from davit-wg (\`nft list ruleset\`)`,
   };
 }

@@ -111,7 +111,7 @@ function composeText(reports: readonly Report[], maxBytes: number): string {
     String,
   );
   const omitted = reports.length - fullDescriptions.length - shownHeadlines.length;
-  const rest = [...shownHeadlines, ...(omitted === 0 ? [] : [`and ${omitted} more: run davit status`])];
+  const rest = [...shownHeadlines, ...(omitted === 0 ? [] : [`and ${omitted} more: run \`davit status\``])];
   return [...fullDescriptions, ...(rest.length === 0 ? [] : [rest.join("\n")])].join("\n\n");
 }
 
@@ -135,7 +135,7 @@ function describeReport(report: Report, maxBytes: number): string {
           ...(kind === "flapping" ? [flappingNote(trackedProblem)] : []),
         ];
   if (consequences.length === 0) return lines.join("\n");
-  lines.push(kind === "resolved" ? "These have ended, too:" : "As a result (davit status has their remedies):");
+  lines.push(kind === "resolved" ? "These have ended, too:" : "As a result (`davit status` has their remedies):");
   const roomBytes = Math.min(
     MAX_CONSEQUENCES_BYTES,
     maxBytes - byteLength(lines.join("\n")) - OMITTED_COUNT_LINE_BYTES,
@@ -161,7 +161,7 @@ function logsHint({ problem, logsSince }: TrackedProblem): readonly string[] {
   if (!hasOutput || logsSince === undefined) return [];
   return [
     oneLine(
-      `Logs: davit service logs --since ${logsSince.replace(/\.\d+Z$/, "Z")} ${problem.subject.name}`,
+      `Logs: \`davit service logs --since ${logsSince.replace(/\.\d+Z$/, "Z")} ${problem.subject.name}\``,
       MAX_HEADLINE_BYTES,
     ),
   ];

@@ -22,5 +22,5 @@ const WORDS_BEFORE_OUTPUT = new RegExp(
 export function withoutOutput(reason: string): string {
   const match = WORDS_BEFORE_OUTPUT.exec(reason);
   if (match === null) return reason;
-  return `${reason.slice(0, match.index + match[0].length)}. For the output, run davit status, or later davit events`;
+  return `${reason.slice(0, match.index + match[0].length)}. For the output, run \`davit status\`, or later \`davit events\``;
 }

@@ -59,11 +59,11 @@ export type PairStatus = {
 
 type NodeNames = { readonly other: string; readonly witness: string };
 
-const START_COMMAND = "sudo systemctl start davit";
+const START_COMMAND = "`sudo systemctl start davit`";
 const TAKEOVER_COMMAND = "sudo davit takeover";
 const LOSSY_TAKEOVER_ADVICE = "take over on this machine, which loses the newer changes";
 
-const NO_LOGIN_ADVICE = "If it runs, it cannot log in to this machine, and davit status there says why";
+const NO_LOGIN_ADVICE = "If it runs, it cannot log in to this machine, and `davit status` there says why";
 
 const PROBLEMS: Readonly<Record<PairProblemKind, (names: NodeNames) => readonly [message: string, command?: string]>> =
   {
@@ -104,7 +104,7 @@ const PROBLEMS: Readonly<Record<PairProblemKind, (names: NodeNames) => readonly 
       TAKEOVER_COMMAND,
     ],
     primary_unreachable: ({ other, witness }) => [
-      `${other} works as the primary and is connected to ${witness}, but this machine does not reach it. Repair the connection between the two. Until then, send commands to ${other}. If this machine was removed with davit standby rm, run systemctl disable --now davit here`,
+      `${other} works as the primary and is connected to ${witness}, but this machine does not reach it. Repair the connection between the two. Until then, send commands to ${other}. If this machine was removed with \`davit standby rm\`, run \`systemctl disable --now davit\` here`,
     ],
     replaced: ({ other }) => [
       `${other} has continued alone, and does not answer. Start it: run ${START_COMMAND} on ${other}. ${NO_LOGIN_ADVICE}. If it is gone for good, ${LOSSY_TAKEOVER_ADVICE}`,
@@ -149,8 +149,8 @@ export function waitingHint(
   other: string,
 ): string | undefined {
   if (kind === "forwarding")
-    return `try again. If ${other} has a new address or SSH port, run davit node update ${other} --address HOST:PORT`;
+    return `try again. If ${other} has a new address or SSH port, run \`davit node update ${other} --address HOST:PORT\``;
   if (command === undefined) return undefined;
-  if (!ENDS_WHEN_OTHER_STARTS.has(kind)) return `on ${kind === "behind" ? other : self}: ${command}`;
-  return `on ${other}: ${START_COMMAND}. Only if ${other} cannot be started, on ${self}: ${command}`;
+  if (!ENDS_WHEN_OTHER_STARTS.has(kind)) return `on ${kind === "behind" ? other : self}: \`${command}\``;
+  return `on ${other}: ${START_COMMAND}. Only if ${other} cannot be started, on ${self}: \`${command}\``;
 }

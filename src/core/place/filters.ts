@@ -189,7 +189,7 @@ function checkPlatform({ request }: SchedulingContext, { status }: NodeUsage): F
 
 function checkAgentVersion(_context: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {
   if (!isOutdated(status)) return undefined;
-  const detail = `older than ${PREVIOUS_RELEASE.version}: run davit upgrade`;
+  const detail = `older than ${PREVIOUS_RELEASE.version}: run \`davit upgrade\``;
   return failure(`has an agent ${detail}`, `have an agent ${detail}`);
 }
 
@@ -227,7 +227,7 @@ export function sidecarFailure(
 
 function checkWatchdog({ request }: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {
   if (request.template.onLeaseLost !== "stop") return undefined;
-  const { problem } = status?.watchdog ?? { problem: "its agent has none: run davit upgrade" };
+  const { problem } = status?.watchdog ?? { problem: "its agent has none: run `davit upgrade`" };
   if (problem === undefined) return undefined;
   const detail = `no working watchdog for on_lease_lost: stop (${problem})`;
   return failure(`has ${detail}`, `have ${detail}`);

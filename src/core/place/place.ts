@@ -255,7 +255,7 @@ function summariseFailures(failures: readonly FilterFailure[], fixedNode: FixedN
   const [first] = failures;
   if (fixedNode !== undefined)
     return `${fixedNode.name}${fixedNode.remark === undefined ? "" : `, ${fixedNode.remark},`} ${first?.singular ?? "is gone"}`;
-  if (first === undefined) return "there are no nodes; add one with davit node add user@host";
+  if (first === undefined) return "there are no nodes; add one with `davit node add user@host`";
   const counts = new Map<string, { readonly failure: FilterFailure; count: number }>();
   for (const nodeFailure of failures) {
     const entry = counts.get(nodeFailure.singular) ?? { failure: nodeFailure, count: 0 };
@@ -326,10 +326,10 @@ function lockOf(
 function describeDataOnRemovedNodes({ state }: World, ids: readonly NodeId[]): string {
   const removedNodes = ids.map((id) => state.removedNode.get(id));
   const names = removedNodes.map((node, index) => node?.name ?? ids[index]).join(", ");
-  const command = "'davit status' shows the ways to go on without it";
+  const command = "`davit status` shows the ways to go on without it";
   return removedNodes.every((node) => node?.hasRejoinedWithoutData === true)
     ? `its data was on ${names}, which was removed, and the host joined again without it; ${command}`
-    : `its data is on ${names}, which was removed; 'davit node add' brings the host back, ${command}`;
+    : `its data is on ${names}, which was removed; \`davit node add\` brings the host back, ${command}`;
 }
 
 /**

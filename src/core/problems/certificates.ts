@@ -24,7 +24,7 @@ function issuanceProblem({ name, state, trouble: issuanceError }: CertificateVie
     severity: state === "valid" ? "warning" : "error",
     summary: "could not be issued or renewed",
     reason: issuanceError,
-    remedy: `${adviceFor(issuanceError)} Then run davit certificate renew ${quoteWord(name)}.`,
+    remedy: `${adviceFor(issuanceError)} Then run \`davit certificate renew ${quoteWord(name)}\`.`,
   };
 }
 
@@ -47,6 +47,6 @@ function expiryProblem(
     severity: remainingMs < 0 ? "error" : "warning",
     summary: remainingMs < 0 ? "has expired" : "expires soon",
     reason: `its last day is ${notAfter.slice(0, 10)}`,
-    remedy: `Get a new certificate, and run davit certificate add ${quoteWord(name)} --cert CERT_FILE --key KEY_FILE.`,
+    remedy: `Get a new certificate, and run \`davit certificate add ${quoteWord(name)} --cert CERT_FILE --key KEY_FILE\`.`,
   };
 }

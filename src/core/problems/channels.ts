@@ -12,7 +12,7 @@ export function channelProblems({ name, state, error = "" }: NotificationChannel
       severity: "warning",
       summary: "has delivery failures",
       reason: error,
-      remedy: `Remove the cause, then run davit notify test ${name}. If that fails, it says how to change the address.`,
+      remedy: `Remove the cause, then run \`davit notify test ${name}\`. If that fails, it says how to change the address.`,
     }),
   ];
 }

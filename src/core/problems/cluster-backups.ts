@@ -10,7 +10,7 @@ import { createProblem, type Subject, subjectOf } from "./problem.ts";
 const HOUR_MS = 3_600_000;
 /** A first backup can take hours on a slow line, but a night should be enough. */
 const MAX_RUN_MS = 12 * HOUR_MS;
-const TRY_AGAIN = "Remove the cause, and run davit backup.";
+const TRY_AGAIN = "Remove the cause, and run `davit backup`.";
 
 export function clusterBackupProblems(
   { backup, rebuild }: Pick<Cluster, "backup" | "rebuild">,
@@ -57,7 +57,7 @@ function runProblems(subject: Subject, backup: ClusterBackup, nowMs: number): re
           summary: `could not read all backups in ${repository}`,
           reason: verification.failure,
           remedy:
-            "If they are damaged, begin again in another folder: davit backup --to REPOSITORY. Otherwise run davit backup, after which they are read again.",
+            "If they are damaged, begin again in another folder: `davit backup --to REPOSITORY`. Otherwise run `davit backup`, after which they are read again.",
         },
         "verification",
       ),
@@ -67,7 +67,7 @@ function runProblems(subject: Subject, backup: ClusterBackup, nowMs: number): re
         severity: "warning",
         summary: "is late with the backup of the cluster",
         reason: run === undefined ? "it was due more than an hour ago" : "it has been running for more than 12 hours",
-        remedy: "Run davit backup, which begins again and shows its progress.",
+        remedy: "Run `davit backup`, which begins again and shows its progress.",
       }),
     lastRun?.warnings !== undefined &&
       createProblem(subject, {
@@ -107,7 +107,7 @@ function rebuildProblems(subject: Subject, { isRehearsal, hasNodes, items }: Reb
     const texts = {
       summary: "waits for the hosts of its rebuild",
       reason: "",
-      remedy: "Run the command davit init --from again.",
+      remedy: "Run the command `davit init --from` again.",
     };
     return [createProblem(subject, { kind, severity: "error", ...texts })];
   }
@@ -117,7 +117,7 @@ function rebuildProblems(subject: Subject, { isRehearsal, hasNodes, items }: Reb
     summary: "runs a rehearsal",
     reason: "its stacks were stopped, and it makes no backups, orders no certificates and sends no notifications",
     remedy:
-      "Start a stack with davit start -p STACK. If this cluster is to replace the old one, switch that off, and run davit restore --dismiss.",
+      "Start a stack with `davit start -p STACK`. If this cluster is to replace the old one, switch that off, and run `davit restore --dismiss`.",
   });
   const waiting = items.filter(({ state }) => state !== "restored");
   return [
@@ -135,7 +135,7 @@ export function explainItem(
   item: Pick<RebuildItem, "kind" | "name" | "node" | "state" | "reason">,
 ): Pick<ClusterProblem, "reason" | "remedy"> {
   const { kind, name, node, state, reason } = item;
-  const giveUp = kind === "volume" ? `davit volume forget ${name}` : "davit restore --dismiss";
+  const giveUp = kind === "volume" ? `\`davit volume forget ${name}\`` : "`davit restore --dismiss`";
   if (state === "pending")
     return reason === undefined
       ? { reason: "it is being restored", remedy: "Wait: its stack starts by itself." }
@@ -145,14 +145,14 @@ export function explainItem(
       reason: `${reason}, and davit overwrites none`,
       remedy:
         kind === "volume"
-          ? `Remove the Docker volume there, and davit restores it. To use its files instead, run davit volume use ${name} --node NODE.`
-          : "Move those files away, and davit restores the backup. To use them instead, run davit restore --dismiss.",
+          ? `Remove the Docker volume there, and davit restores it. To use its files instead, run \`davit volume use ${name} --node NODE\`.`
+          : "Move those files away, and davit restores the backup. To use them instead, run `davit restore --dismiss`.",
     };
   return {
     reason: `it is not in the backup: ${reason}`,
     remedy:
       kind === "volume"
-        ? `To start with an empty volume, as before you load a dump, run ${giveUp}. If it has backups of its own, run davit volume restore ${name} --node NODE.`
+        ? `To start with an empty volume, as before you load a dump, run ${giveUp}. If it has backups of its own, run \`davit volume restore ${name} --node NODE\`.`
         : `Put its files on the host that has replaced ${node}, or do without them. Then run ${giveUp}.`,
   };
 }

@@ -31,7 +31,7 @@ export function storageProblems(
   shortfallBytes = 0,
 ): readonly ClusterProblem[] {
   const subject = subjectOf("coordinator", { id: "coordinator", name: hostName });
-  const remedy = `Delete files on the file system of ${dataDir} on the coordinator's host, or enlarge it. davit image ls shows the pushed images that are stored there.`;
+  const remedy = `Delete files on the file system of ${dataDir} on the coordinator's host, or enlarge it. \`davit image ls\` shows the pushed images that are stored there.`;
   const problems: ClusterProblem[] = [];
   if (writeError !== undefined)
     problems.push(

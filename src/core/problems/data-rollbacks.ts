@@ -19,7 +19,7 @@ export function dataRollbackProblems(world: World, nowMs: number): readonly Clus
       severity: "error",
       summary: `is stopped with all of ${rollback.stack}, until its data is rolled back`,
       reason: waitReasonOf(world, rollback) ?? "the data is being exchanged",
-      remedy: `Remove the cause, and the rollback goes on. To wait for it, run davit stack rollback ${rollback.stack} --data. It goes on without the data of a node that you remove.`,
+      remedy: `Remove the cause, and the rollback goes on. To wait for it, run \`davit stack rollback ${rollback.stack} --data\`. It goes on without the data of a node that you remove.`,
     });
   });
 }

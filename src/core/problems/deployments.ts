@@ -37,7 +37,7 @@ export function deploymentProblems(state: State, nowMs: number): readonly Cluste
         : "waits for a deployment that has failed",
       reason: mixture.join("; "),
       remedy: canRollBack
-        ? `Deploy a corrected file, or return to the last good deployment: davit stack rollback ${stack}${needsConsent ? " --yes" : ""}.${undo === undefined ? "" : ` That leaves the data as it is. ${undo}.`}`
+        ? `Deploy a corrected file, or return to the last good deployment: \`davit stack rollback ${stack}${needsConsent ? " --yes" : ""}\`.${undo === undefined ? "" : ` That leaves the data as it is. ${undo}.`}`
         : "Deploy the whole Compose file, with the services that the stack should have.",
     });
   });

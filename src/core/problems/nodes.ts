@@ -134,29 +134,29 @@ function downProblem(node: NodeView, facts: CoordinatorFacts): ProblemDetails | 
 /** Returns what to do about a node that is not ready. The first rule that matches wins. */
 export function downRemedy(node: NodeView, facts: CoordinatorFacts): string {
   const { id, name, address, presence, connectionFailure: failure, edge } = node;
-  if (node.needsUpgrade === true) return "Run davit upgrade.";
+  if (node.needsUpgrade === true) return "Run `davit upgrade`.";
   if (presence === "confirmed dead" && facts.connectedNodeIds?.has(id) === true)
-    return `${name} answers again. Run davit node activate ${name}.`;
+    return `${name} answers again. Run \`davit node activate ${name}\`.`;
   if (failure !== undefined) return connectionRemedy(node, failure, id === facts.ownNodeId);
   if (edge !== undefined) return edgeRemedy(name, edge.site);
   if (id === facts.ownNodeId)
-    return `Run systemctl restart davit-agent on ${name}. If that does not help, journalctl -u davit-agent shows why.`;
-  const start = `Start the host of ${name}, or run systemctl restart davit-agent on it.`;
+    return `Run \`systemctl restart davit-agent\` on ${name}. If that does not help, \`journalctl -u davit-agent\` shows why.`;
+  const start = `Start the host of ${name}, or run \`systemctl restart davit-agent\` on it.`;
   const blocksCluster =
     (presence === "silent" && facts.isFailoverSuspended) || facts.coordinatorPauseOf(id) !== undefined;
   return blocksCluster && presence !== "confirmed dead"
-    ? `${start} If it is off and stays off, run davit node confirm-dead ${name}.`
+    ? `${start} If it is off and stays off, run \`davit node confirm-dead ${name}\`.`
     : `${start} If it is gone for good, install a fresh system, and run ${replaceCommand(name, address)}`;
 }
 
 /** Returns the command that replaces a node's host with a fresh one at the same address. */
 export function replaceCommand(name: string, address: string): string {
   const target = address.includes("[") ? `'root@${address}'` : `root@${address}`;
-  return `davit node add --name ${name} ${target}`;
+  return `\`davit node add --name ${name} ${target}\``;
 }
 
 function edgeRemedy(name: string, site: string): string {
-  return `If only its link is down, its tasks keep running, and it returns by itself. Check the power and the link of the site ${site}, and that a gateway is ready. The site must allow outgoing UDP. If all gateways have changed while it was away, invite it again. If the device is gone or stolen, run davit node rm --force ${name}.`;
+  return `If only its link is down, its tasks keep running, and it returns by itself. Check the power and the link of the site ${site}, and that a gateway is ready. The site must allow outgoing UDP. If all gateways have changed while it was away, invite it again. If the device is gone or stolen, run \`davit node rm --force ${name}\`.`;
 }
 
 function connectionRemedy({ name, address, edge }: NodeView, failure: ConnectionFailure, isOwnNode: boolean): string {
@@ -164,16 +164,16 @@ function connectionRemedy({ name, address, edge }: NodeView, failure: Connection
     case "host_key_changed":
       // `node add` finds out whether the host is fresh, or only has a new key.
       return failure.isJumpHost === true || edge !== undefined || isOwnNode
-        ? `If you know why the host has a new key, run davit node update ${name} --host-key ${failure.fingerprint}`
+        ? `If you know why the host has a new key, run \`davit node update ${name} --host-key ${failure.fingerprint}\``
         : `If you have reinstalled ${name} or changed its key, run ${replaceCommand(name, address)}`;
     case "address_changed":
-      return `Run davit node update ${name} --address ${failure.address}`;
+      return `Run \`davit node update ${name} --address ${failure.address}\``;
     case "jump_host_unreachable":
       return "Check that the jump host runs and accepts the cluster's key. The node itself may still be working.";
     case "login_refused":
-      return `The SSH server of ${name} does not let the user davit in. If its configuration has AllowUsers or AllowGroups, add davit there, and reload it. Otherwise journalctl -u ssh on ${name} shows why.`;
+      return `The SSH server of ${name} does not let the user davit in. If its configuration has AllowUsers or AllowGroups, add davit there, and reload it. Otherwise \`journalctl -u ssh\` on ${name} shows why.`;
     case "port_closed":
-      return `If ${name} is booting, wait. If its SSH server has a new port, run davit node update ${name} --address ${quoteWord(`${withBrackets(address).replace(/:\d+$/, "")}:PORT`)}. Otherwise start that server.`;
+      return `If ${name} is booting, wait. If its SSH server has a new port, run \`davit node update ${name} --address ${quoteWord(`${withBrackets(address).replace(/:\d+$/, "")}:PORT`)}\`. Otherwise start that server.`;
   }
 }
 
@@ -188,7 +188,7 @@ function engineProblem(node: NodeView): ProblemDetails | undefined {
     reason: [engineError, messageWithoutConditions(node)].filter((text) => text !== "").join("; "),
     remedy: conditions.some(({ name, isReadOnly }) => name === "disk" && isReadOnly !== true)
       ? "Free disk space on the host. davit then starts Docker again."
-      : `Run systemctl restart docker on ${node.name}.`,
+      : `Run \`systemctl restart docker\` on ${node.name}.`,
   };
 }
 
@@ -235,8 +235,8 @@ function degradedProblem(node: NodeView): ProblemDetails | undefined {
 
 function degradedRemedy(node: string, message: string): string {
   return namesRejectionByProxy(message)
-    ? "Correct that route or certificate. davit ingress ls shows its service."
-    : `Remove the cause on the host. davit node check ${node} tests its network.`;
+    ? "Correct that route or certificate. `davit ingress ls` shows its service."
+    : `Remove the cause on the host. \`davit node check ${node}\` tests its network.`;
 }
 
 /**
@@ -283,7 +283,7 @@ function diskProblem({ measured: metrics, conditions = [] }: NodeView): ProblemD
     severity: "warning",
     summary: "has a nearly full disk",
     reason,
-    remedy: "Delete data on the host, or enlarge its disk. 'df -h' and 'docker system df' show the usage.",
+    remedy: "Delete data on the host, or enlarge its disk. `df -h` and `docker system df` show the usage.",
   };
 }
 
@@ -295,7 +295,7 @@ function gatewayProblem({ name, edge }: NodeView): ProblemDetails | undefined {
     severity: "warning",
     summary: "does not reach every gateway",
     reason: `it gets no answer from ${missed}, so it depends on the other gateways, which pass its traffic on`,
-    remedy: `Allow UDP to that address in the firewalls of the site ${edge.site} and of the gateway. If the site has only IPv4 or only IPv6, give the gateway a name with both addresses. sudo davit status on ${name} shows which gateways answer.`,
+    remedy: `Allow UDP to that address in the firewalls of the site ${edge.site} and of the gateway. If the site has only IPv4 or only IPv6, give the gateway a name with both addresses. \`sudo davit status\` on ${name} shows which gateways answer.`,
   };
 }
 
@@ -307,7 +307,7 @@ function outdatedProblem(node: NodeView, coordinatorVersion: string): ProblemDet
       severity: "warning",
       summary: "could not be upgraded",
       reason: edge.upgrade.message,
-      remedy: "See journalctl -u davit-agent on the node. Solve the problem, then run davit upgrade again.",
+      remedy: "See `journalctl -u davit-agent` on the node. Solve the problem, then run `davit upgrade` again.",
     };
   if (presence !== "ready" || agentVersion === "" || edge?.upgrade !== undefined) return undefined;
   if (!isOutdated(node) && agentVersion.localeCompare(coordinatorVersion, "en", { numeric: true }) >= 0)
@@ -319,6 +319,6 @@ function outdatedProblem(node: NodeView, coordinatorVersion: string): ProblemDet
     reason: isOutdated(node)
       ? `the agent of version ${agentVersion} is older than ${PREVIOUS_RELEASE.version}. Its containers keep running, but it gets no new tasks, and its volumes are not backed up or copied`
       : `the agent of version ${agentVersion} lacks features of this coordinator, and may not report every outage`,
-    remedy: "Run davit upgrade.",
+    remedy: "Run `davit upgrade`.",
   };
 }

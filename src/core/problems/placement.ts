@@ -45,7 +45,7 @@ export function placementProblems(world: World, nowMs: number): readonly Cluster
           severity: "warning",
           summary: "has all its replicas on one node",
           reason: "they would fail together, although other nodes have room",
-          remedy: "To spread them now, run davit rebalance.",
+          remedy: "To spread them now, run `davit rebalance`.",
         }),
       ),
   ];
@@ -68,7 +68,7 @@ function untiedProblem(state: State, { service, spec }: Member): ClusterProblem 
     severity: "warning",
     summary: "may start on another node without its data",
     reason: `it uses ${folders.map(({ path }) => path).join(", ")} on ${nodeNames.join(", ")}, and is from a release that did not keep services with their folders`,
-    remedy: `To keep it there from now on, run davit service ${command}. If the data does not matter or all nodes share it, set ${unpinnedLine(folders)} instead.`,
+    remedy: `To keep it there from now on, run \`davit service ${command}\`. If the data does not matter or all nodes share it, set ${unpinnedLine(folders)} instead.`,
   });
 }
 

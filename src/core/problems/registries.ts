@@ -13,7 +13,7 @@ export function registryProblems({ id, username, refusal }: RegistryLogin): read
       severity: "warning",
       summary: "refuses its login",
       reason: `${refusal}, so a task cannot move to a node that lacks its image`,
-      remedy: `Get a new password, and run davit registry login ${id} --username ${quoteWord(username)}. If no service needs this registry, log out instead.`,
+      remedy: `Get a new password, and run \`davit registry login ${id} --username ${quoteWord(username)}\`. If no service needs this registry, log out instead.`,
     }),
   ];
 }

@@ -42,7 +42,7 @@ export function restoreProblems(
         wasRemoved === true
           ? "it was removed, and may have the newest data of a volume"
           : "it joined after the backup was made",
-      remedy: `Run ${addAgainCommand({ name, ...address })}. ${ADD_AGAIN_WARNING}. If it is gone for good, run davit node confirm-dead ${name}.`,
+      remedy: `Run ${addAgainCommand({ name, ...address })}. ${ADD_AGAIN_WARNING}. If it is gone for good, run \`davit node confirm-dead ${name}\`.`,
     }));
   return [
     ...[...groupMissing(items), ...missingNodeGroups, ...replacedCoordinatorGroups(restore)].map(
@@ -67,12 +67,12 @@ function summaryAndRemedyOf({ isTakeover, backupTime }: RestoreRecord): Pick<Clu
     return {
       summary: "was told to take over",
       remedy:
-        "Start the other coordinator's machine only while this one runs and can be reached. It then becomes the standby, and a further warning appears if it had worked alone. Then run davit restore --dismiss.",
+        "Start the other coordinator's machine only while this one runs and can be reached. It then becomes the standby, and a further warning appears if it had worked alone. Then run `davit restore --dismiss`.",
     };
   return {
     summary: backupTime === undefined ? "was restored" : `was restored to its state of ${backupTime}`,
     remedy:
-      "Repeat the changes that you made since, and deploy the stacks that you changed. davit events --type coordinator.restored shows what the restore found. Then run davit restore --dismiss.",
+      "Repeat the changes that you made since, and deploy the stacks that you changed. `davit events --type coordinator.restored` shows what the restore found. Then run `davit restore --dismiss`.",
   };
 }
 
@@ -81,8 +81,8 @@ function replacedCoordinatorGroups({ replacedCoordinator: name }: RestoreRecord)
   return [
     {
       title: `the changes that ${name} accepted alone`,
-      reason: `the coordinator on ${name} worked without this one, before or after davit takeover. Its database is kept there, in a folder replaced-… of its data directory`,
-      remedy: `Repeat the changes that you sent to ${name} in that time. Then run davit restore --dismiss.`,
+      reason: `the coordinator on ${name} worked without this one, before or after \`davit takeover\`. Its database is kept there, in a folder replaced-… of its data directory`,
+      remedy: `Repeat the changes that you sent to ${name} in that time. Then run \`davit restore --dismiss\`.`,
     },
   ];
 }
@@ -118,7 +118,7 @@ export function describeTokensToCheck(validTokens: readonly UserToken[], restore
     .sort();
   if (names.length === 0) return [];
   return [
-    `These tokens are valid, even if you have revoked them since: ${names.join(", ")}. Revoke those again with davit token revoke NAME`,
+    `These tokens are valid, even if you have revoked them since: ${names.join(", ")}. Revoke those again with \`davit token revoke NAME\``,
   ];
 }
 
@@ -154,9 +154,9 @@ function reasonOf(item: MissingItem): string {
 
 function remedyOf({ kind, name, stack }: MissingItem): string {
   if (kind === "image")
-    return `Send it again: davit image push ${name}${stack === undefined ? "" : ` --stack ${stack}`}, or repeat the deployment that built it. Until then, jobs and services without a running task may start with an older image.`;
+    return `Send it again: \`davit image push ${name}${stack === undefined ? "" : ` --stack ${stack}`}\`, or repeat the deployment that built it. Until then, jobs and services without a running task may start with an older image.`;
   return kind === "secret" && stack === undefined
-    ? `Set it again: davit secret create --replace ${name}. Until then, stacks that use it cannot be deployed.`
+    ? `Set it again: \`davit secret create --replace ${name}\`. Until then, stacks that use it cannot be deployed.`
     : deployAgainRemedy(stack);
 }
 
@@ -165,5 +165,5 @@ export function deployAgainRemedy(stack: string | undefined): string {
   if (stack === undefined) return "Deploy it again.";
   return stack.startsWith(functionStackName(""))
     ? "Deploy the function again, with the same file and flags as last time."
-    : `Deploy the stack again: davit deploy --name ${stack}, in the folder of its Compose file.`;
+    : `Deploy the stack again: \`davit deploy --name ${stack}\`, in the folder of its Compose file.`;
 }

@@ -34,8 +34,8 @@ export function routeErrorProblems(
       summary: `answers with errors at ${first.name}${others.length === 0 ? "" : ` and ${others.length} more`}`,
       reason: isAfterUpdate ? `${counts}, after the update to version ${service.version}` : counts,
       remedy: isAfterUpdate
-        ? `Read its logs (davit service logs ${name}), and undo the update with davit service rollback ${name}.`
-        : `Read its logs (davit service logs ${name}), and check the services that it calls.`,
+        ? `Read its logs (\`davit service logs ${name}\`), and undo the update with \`davit service rollback ${name}\`.`
+        : `Read its logs (\`davit service logs ${name}\`), and check the services that it calls.`,
       routes: failing.map((route) => route.name),
     }),
   ];

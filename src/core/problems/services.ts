@@ -51,7 +51,7 @@ export function serviceWarnings(
       severity: "warning",
       summary: "was rolled back after a failed update",
       reason: previousImage === undefined ? changeReason : `${changeReason} (image ${previousImage})`,
-      remedy: `Find the cause with davit service ${failedTaskId === undefined ? `ps --all ${name}` : `logs ${name} --task ${failedTaskId.slice(0, 12)}`}, then deploy a corrected version.`,
+      remedy: `Find the cause with \`davit service ${failedTaskId === undefined ? `ps --all ${name}` : `logs ${name} --task ${failedTaskId.slice(0, 12)}`}\`, then deploy a corrected version.`,
       ...optionalField("taskId", failedTaskId),
     });
   if (version.isRebuiltFromTasks === true)
@@ -68,7 +68,7 @@ export function serviceWarnings(
       severity: "warning",
       summary: "shows the maintenance page",
       reason: "",
-      remedy: `When the work is done, run davit service maintenance off ${name}.`,
+      remedy: `When the work is done, run \`davit service maintenance off ${name}\`.`,
     });
   const { scalingObstacle } = service;
   if (scalingObstacle !== undefined && version.spec.autoscale !== undefined)
@@ -90,12 +90,12 @@ function obstacleTexts(name: string) {
     room: {
       kind: "service_without_room",
       summary: "needs more tasks than the nodes can take",
-      remedy: `Add a node, or lower the reservations of this or another service. davit service explain ${name} shows each node.`,
+      remedy: `Add a node, or lower the reservations of this or another service. \`davit service explain ${name}\` shows each node.`,
     },
     figures: {
       kind: "service_load_unknown",
       summary: "does not shrink, because a part of its load is unknown",
-      remedy: "Repair the node that the reason names. davit top shows what is measured.",
+      remedy: "Repair the node that the reason names. `davit top` shows what is measured.",
     },
   } as const;
 }
@@ -117,7 +117,7 @@ export function serviceProblems(service: ServiceView): readonly ClusterProblem[]
       remedy:
         label === undefined
           ? asSentence(hint)
-          : `Give a node the label ${label} (davit node label NODE ${label}), or deploy the service without this constraint.`,
+          : `Give a node the label ${label} (\`davit node label NODE ${label}\`), or deploy the service without this constraint.`,
       cause,
       ...optionalField("taskId", taskId),
       ...optionalField("isCrashLoop", isCrashLoop),
@@ -194,7 +194,7 @@ function failedRunProblem(name: string, runs: readonly JobRun[]): ProblemDetails
     severity: "warning",
     summary: `failed in run ${run.number}`,
     reason: run.message,
-    remedy: `Read the logs of the run (davit job logs ${name} --run ${run.number}), remove the cause, and run davit job run ${name}.`,
+    remedy: `Read the logs of the run (\`davit job logs ${name} --run ${run.number}\`), remove the cause, and run \`davit job run ${name}\`.`,
     run: run.number,
   };
 }
@@ -222,7 +222,7 @@ function skippedRunsProblem(name: string, runs: readonly JobRun[]): ProblemDetai
     severity: "warning",
     summary: `has skipped ${count === 1 ? "a run" : `${count} runs`}`,
     reason: `run ${running.number} has not ended`,
-    remedy: `Read its logs (davit job logs ${name} --run ${running.number}). If it hangs, run davit job cancel ${name}, and set x-davit.job.timeout for later runs.`,
+    remedy: `Read its logs (\`davit job logs ${name} --run ${running.number}\`). If it hangs, run \`davit job cancel ${name}\`, and set x-davit.job.timeout for later runs.`,
     run: running.number,
   };
 }

@@ -20,7 +20,7 @@ export function sharedDatabaseProblems(state: State, lookup: DatabaseLookup): re
     if (database === undefined) return [];
     const way =
       spec.autoscale === undefined
-        ? `Run davit service scale ${service.name}=1, and keep one replica in the Compose file`
+        ? `Run \`davit service scale ${service.name}=1\`, and keep one replica in the Compose file`
         : "Remove 'max' from its x-davit.scale, and deploy it with one replica";
     const details = {
       kind: "service_shares_database",

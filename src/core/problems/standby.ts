@@ -36,8 +36,8 @@ function lostStandbyCause({ state, lostStandby }: StandbyView, { nodes, ownNodeI
     reason: `the standby on ${lostStandby.node} has failed and was removed, so nothing can take over`,
     remedy:
       best === undefined
-        ? "Add a node for a new standby. To go on without one, run davit standby accept."
-        : `Run davit standby add ${best.name}, which gives that node all keys of the cluster.`,
+        ? "Add a node for a new standby. To go on without one, run `davit standby accept`."
+        : `Run \`davit standby add ${best.name}\`, which gives that node all keys of the cluster.`,
   };
 }
 
@@ -49,7 +49,7 @@ function takeoverCause(view: StandbyView, facts: Facts): Cause | undefined {
   if (facts.cluster?.acceptsMissingWitness === true) return undefined;
   return {
     reason: `there is no third node to be the witness, so the standby ${view.standby} cannot take over by itself`,
-    remedy: "Add a third node. To go on with two, and take over by hand after a failure, run davit standby accept.",
+    remedy: "Add a third node. To go on with two, and take over by hand after a failure, run `davit standby accept`.",
   };
 }
 
@@ -60,8 +60,8 @@ function takeoverRemedy(view: StandbyView, facts: Facts): string {
   const standby = facts.nodes.find(({ name }) => name === view.standby);
   if (standby !== undefined && standby.presence !== "ready") return downRemedy(standby, facts);
   return command === undefined
-    ? "This ends by itself. If it lasts, journalctl -u davit on both machines shows why."
-    : `Run ${command}.`;
+    ? "This ends by itself. If it lasts, `journalctl -u davit` on both machines shows why."
+    : `Run \`${command}\`.`;
 }
 
 function witnessRemedy({ primary, standby, witness }: StandbyView, facts: Facts): string {

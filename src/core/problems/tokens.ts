@@ -31,7 +31,7 @@ export function tokenProblems(tokens: readonly UserToken[], nowMs: number): read
         severity: "warning",
         summary: remainingMs > 0 ? "expires soon" : "has expired",
         reason: remainingMs > 0 ? `it is valid for ${formatDays(remainingMs)}` : "requests with it are refused",
-        remedy: `Run davit token create ${quoteWord(successorName(token, tokens, nowMs))} ${rightsFlags(token)}${lifetimeFlag(token)}, and give the new token to its users. A pipeline that logs in over SSH also needs --ssh. If nobody needs it, revoke it instead.`,
+        remedy: `Run \`davit token create ${quoteWord(successorName(token, tokens, nowMs))} ${rightsFlags(token)}${lifetimeFlag(token)}\`, and give the new token to its users. A pipeline that logs in over SSH also needs --ssh. If nobody needs it, revoke it instead.`,
       });
     });
 }
@@ -56,7 +56,7 @@ export function grantProblems(
             severity: "warning",
             summary: `cannot start or open the containers of ${stack}`,
             reason: `the token is confined, and the stack has settings that are not granted: ${missing.join(", ")}`,
-            remedy: `Let an admin run davit grant add ${stack} ${renderGrants(missing)}, or ${missing.some(countsInOldTasks) ? "remove the services that have these settings, and deploy without them" : `deploy ${stack} without these settings`}.`,
+            remedy: `Let an admin run \`davit grant add ${stack} ${renderGrants(missing)}\`, or ${missing.some(countsInOldTasks) ? "remove the services that have these settings, and deploy without them" : `deploy ${stack} without these settings`}.`,
             grants: missing,
           },
           stack,

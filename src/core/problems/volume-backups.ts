@@ -43,7 +43,7 @@ function skippedBackupProblem({ name, skippedBackup }: VolumeView, ageMsOf: AgeM
     severity: "warning",
     summary: "may lack writes that one of its backups has",
     reason: `it continues from its second copy, and backup ${snapshot} is ${formatRoundedDuration(Math.ceil(newerByMs / 1_000) * 1_000)} newer than that copy`,
-    remedy: `To use the backup, run davit volume restore ${name} --snapshot ${snapshot}; the current data then stays as old data. Otherwise do nothing: this warning ends three days after the promotion.`,
+    remedy: `To use the backup, run \`davit volume restore ${name} --snapshot ${snapshot}\`; the current data then stays as old data. Otherwise do nothing: this warning ends three days after the promotion.`,
   };
 }
 
@@ -56,7 +56,7 @@ function pendingRestoreProblem({ name, backup }: VolumeView, ageMsOf: AgeMsOf): 
     severity: "warning",
     summary: "has an unfinished restore, which will replace its data",
     reason: run.message ?? "the backup has not arrived yet",
-    remedy: `davit continues by itself, and makes no backups of the volume meanwhile. To cancel the restore, run davit volume restore ${name} --cancel.`,
+    remedy: `davit continues by itself, and makes no backups of the volume meanwhile. To cancel the restore, run \`davit volume restore ${name} --cancel\`.`,
   };
 }
 
@@ -64,10 +64,10 @@ function pendingRestoreProblem({ name, backup }: VolumeView, ageMsOf: AgeMsOf): 
 function missingBackupProblem({ name, backup }: VolumeView): ProblemDetails | undefined {
   if (backup?.missing === undefined || backup.repository === undefined) return undefined;
   const { missing, repository, lastAt } = backup;
-  const backUp = `Run davit volume backup ${name}.`;
-  const read = `To read the repository now, run davit volume snapshots ${name}.`;
+  const backUp = `Run \`davit volume backup ${name}\`.`;
+  const read = `To read the repository now, run \`davit volume snapshots ${name}\`.`;
   const remedies = {
-    repository_gone: `If their disk is only not mounted, mount it. Otherwise start again with davit volume backup ${name} --force.`,
+    repository_gone: `If their disk is only not mounted, mount it. Otherwise start again with \`davit volume backup ${name} --force\`.`,
     snapshot_gone: backUp,
     node_removed: addRepositoryNodeRemedy(repository.split(":")[0] ?? ""),
     node_rejoined: read,
@@ -92,7 +92,7 @@ function recoveryKeyProblem({ name, backup }: VolumeView): ProblemDetails | unde
     severity: "warning",
     summary: "has backups that the recovery key does not open yet",
     reason: "they need the secret volume_backup_password, which is lost with the last host unless you have a copy",
-    remedy: `Run davit volume backup ${name}. From then on the recovery key opens all its backups in ${backup.repository}.`,
+    remedy: `Run \`davit volume backup ${name}\`. From then on the recovery key opens all its backups in ${backup.repository}.`,
   };
 }
 
@@ -101,8 +101,8 @@ function ownNodeProblem({ name, backup }: VolumeView): ProblemDetails | undefine
   const { node, repository, otherNode, isDeclared } = backup.onOwnNode;
   const [backUp, place] = [`davit volume backup ${name}`, `${otherNode}:/srv/backups`];
   const change = isDeclared
-    ? `Set x-davit.backup.repository to another place, such as ${place}, deploy, and run ${backUp}.`
-    : `Run ${backUp} --to ${place}.`;
+    ? `Set x-davit.backup.repository to another place, such as ${place}, deploy, and run \`${backUp}\`.`
+    : `Run \`${backUp} --to ${place}\`.`;
   return {
     kind: "volume_backup_on_own_node",
     severity: "warning",
@@ -121,7 +121,7 @@ function backupRemedy(name: string, { kind: operation, message, cause, remedy }:
     return "Remove the cause and repeat the restore, before you start the volume's services.";
   if (operation === "restore")
     return "This restore has not changed the data. To keep it, do nothing: this warning ends with the next backup, or after a day. To replace it, remove the cause and repeat the restore.";
-  return `Remove the cause, then run davit volume backup ${operation === "verify" ? "--verify " : ""}${name}.`;
+  return `Remove the cause, then run \`davit volume backup ${operation === "verify" ? "--verify " : ""}${name}\`.`;
 }
 
 /** Reports what prevents backups (`obstacles`), or else the warnings of the last backup. */
@@ -130,7 +130,7 @@ function backupSettingsProblems({ name, backup }: VolumeView): readonly ProblemD
     obstacles,
     warnings,
     missing,
-    remedy = `Remove the cause, then run davit volume backup ${name}.`,
+    remedy = `Remove the cause, then run \`davit volume backup ${name}\`.`,
   } = backup ?? {};
   const common = { severity: "warning", remedy } as const;
   if (obstacles !== undefined)

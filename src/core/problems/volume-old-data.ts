@@ -21,7 +21,7 @@ export function setAsideCopyProblem(
     severity: "warning",
     summary: `has data that ${replaced.volume} no longer has`,
     reason: `most of the data of ${replaced.volume} was deleted or rewritten, its disk went back to an earlier state, or somebody changed the second copy by hand, so davit has set the second copy aside as old data`,
-    remedy: `To get that data back, run ${commandToBringBack(name, entry?.sameMoment)}. If it is not needed, run davit volume rm ${name}.`,
+    remedy: `To get that data back, run ${commandToBringBack(name, entry?.sameMoment)}. If it is not needed, run \`davit volume rm ${name}\`.`,
   };
 }
 
@@ -35,14 +35,14 @@ export function oldDataWritesProblem(
   if (first === undefined || isNamedByOtherProblem) return undefined;
   const { node } = first;
   const wayBack = lacksOtherVolume(node, volume, allVolumes)
-    ? `To go back to it, run davit volume import ${name} < old.tar; the current data then stays as old data. Its services cannot return to that node, which lacks another of their volumes.`
-    : `To go back to it, run davit volume use ${name} --node ${node}; the current data then becomes old data${otherVolumesCaveat(volume, node)}. To take back this volume alone, without the others of its services, import that archive.`;
+    ? `To go back to it, run \`davit volume import ${name} < old.tar\`; the current data then stays as old data. Its services cannot return to that node, which lacks another of their volumes.`
+    : `To go back to it, run \`davit volume use ${name} --node ${node}\`; the current data then becomes old data${otherVolumesCaveat(volume, node)}. To take back this volume alone, without the others of its services, import that archive.`;
   return {
     kind: "volume_old_copy_has_writes",
     severity: "warning",
     summary: `may have writes that are only in its old data on ${writes.map((one) => one.node).join(", ")}`,
     reason: writes.map((one) => describeWrites(one, volume)).join("; "),
-    remedy: `To look at the old data, run davit volume export ${name} --node ${node} > old.tar. ${wayBack} If it is not needed, delete it with davit volume prune ${name} --node ${node}.`,
+    remedy: `To look at the old data, run \`davit volume export ${name} --node ${node} > old.tar\`. ${wayBack} If it is not needed, delete it with \`davit volume prune ${name} --node ${node}\`.`,
   };
 }
 

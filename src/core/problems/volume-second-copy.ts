@@ -35,12 +35,12 @@ export function failedSyncProblem(volume: VolumeView): ProblemDetails | undefine
 function unplacedSecondCopyRemedy(volume: VolumeView, allVolumes: readonly VolumeView[]): string {
   const { name, nodes, tiedTo = [] } = volume;
   if (nodes.length > 1)
-    return `Run davit volume use ${name} --node ${tiedTo[0] ?? "NODE"}, which turns the data on the other nodes into old data, or remove x-davit.copies.`;
+    return `Run \`davit volume use ${name} --node ${tiedTo[0] ?? "NODE"}\`, which turns the data on the other nodes into old data, or remove x-davit.copies.`;
   const volumesToPrune = volumesCopiedTogether(volume, allVolumes).filter((one) => nodesWithOldData(one).length > 0);
   const otherWays = "another node on which its services can run, or remove x-davit.copies";
   if (volumesToPrune.length === 0) return `Provide ${otherWays}.`;
   const names = [...new Set(volumesToPrune.map((one) => one.name))].join(" ");
-  return `If the old data has no writes that you need, delete it with davit volume prune ${names}, or on one node with --node NODE. Or provide ${otherWays}.`;
+  return `If the old data has no writes that you need, delete it with \`davit volume prune ${names}\`, or on one node with --node NODE. Or provide ${otherWays}.`;
 }
 
 /** The volumes of one replica of a service are copied to the same node, so old data of any of them is in the way. */

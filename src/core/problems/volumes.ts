@@ -79,8 +79,9 @@ function missingDataProblem(volume: VolumeView, ageMsOf: AgeMsOf): ProblemDetail
   const advice =
     loss.kind === "current_data"
       ? recoveryAdvice(volume, ageMsOf, { node })
-      : `bring its data back with davit volume import ${name} --node ${node} < FILE, or let the global service start there without it: davit volume adopt ${name} --node ${node}`;
-  const removal = services.length === 0 ? ` No service uses it. If it is not needed, run davit volume rm ${name}.` : "";
+      : `bring its data back with \`davit volume import ${name} --node ${node} < FILE\`, or let the global service start there without it: \`davit volume adopt ${name} --node ${node}\``;
+  const removal =
+    services.length === 0 ? ` No service uses it. If it is not needed, run \`davit volume rm ${name}\`.` : "";
   return {
     kind: "volume_data_missing",
     severity: "error",
@@ -100,7 +101,7 @@ function removedNodeProblem(
   if (nodes.length === 0) return undefined;
   const isUnusedOldData = replaced !== undefined && services.length === 0;
   const advice = isUnusedOldData
-    ? `run davit volume rm ${name} --keep-data: it holds only old data of ${replaced.volume}`
+    ? `run \`davit volume rm ${name} --keep-data\`: it holds only old data of ${replaced.volume}`
     : recoveryAdvice(volume, ageMsOf, context);
   return {
     kind: "volume_node_removed",
@@ -130,7 +131,7 @@ function failedTransferProblem(volume: VolumeView): ProblemDetails | undefined {
   const transfer = transferOf(volume);
   if (transfer.kind === "none" || transfer.lastError === undefined) return undefined;
   const isMove = transfer.kind === "move";
-  const cancelHint = isMove ? ` To cancel the move, run davit volume move ${volume.name} ${transfer.from}.` : "";
+  const cancelHint = isMove ? ` To cancel the move, run \`davit volume move ${volume.name} ${transfer.from}\`.` : "";
   return {
     kind: "volume_move_failed",
     severity: "warning",

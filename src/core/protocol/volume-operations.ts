@@ -35,5 +35,5 @@ export type VolumeOperationOutcome =
 export function upgradeWaitReason(state: State, { from, to }: VolumeTransfer): string | undefined {
   const nodeId = [to, from].find((id) => id !== undefined && hasOutdatedAgent(state, id));
   const name = state.node.get(nodeId ?? "")?.name;
-  return name === undefined ? undefined : `the agent of ${name} is too old to copy data: run davit upgrade`;
+  return name === undefined ? undefined : `the agent of ${name} is too old to copy data: run \`davit upgrade\``;
 }

@@ -323,7 +323,7 @@ function describeAdoption(
   const count = newerTasks.length === 1 ? "1 task" : `${newerTasks.length} tasks`;
   const nodeNames = [...new Set(newerTasks.map(({ node }) => node.name))].sort().join(", ");
   if (existing === undefined)
-    return `${name} is not in the backup. Its ${count} on ${nodeNames} go${newerTasks.length === 1 ? "es" : ""} on. Deploy its stack again, or remove it: davit service rm ${name}`;
+    return `${name} is not in the backup. Its ${count} on ${nodeNames} go${newerTasks.length === 1 ? "es" : ""} on. Deploy its stack again, or remove it: \`davit service rm ${name}\``;
   const replicas =
     mode.kind === "replicated" && existing.mode.kind === "replicated" && mode.replicas !== existing.mode.replicas
       ? `; it has ${mode.replicas} replicas, as on the nodes, and not ${existing.mode.replicas}`

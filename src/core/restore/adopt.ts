@@ -219,7 +219,7 @@ function cancelDeletions(draft: AdoptionBuilder, backup: State): void {
       .map(({ nodeId }) => nodeName(backup, nodeId));
     if (nodes.length === 0) continue;
     draft.addNote(
-      `the deletion of volume ${volume} on ${nodes.join(", ")} is cancelled, because newer data may be there now. If the data is still there and you do not need it, run docker volume rm ${volume} on the host`,
+      `the deletion of volume ${volume} on ${nodes.join(", ")} is cancelled, because newer data may be there now. If the data is still there and you do not need it, run \`docker volume rm ${volume}\` on the host`,
     );
   }
 }
@@ -232,7 +232,7 @@ function cancelDeletions(draft: AdoptionBuilder, backup: State): void {
 function cancelExpiries(draft: AdoptionBuilder): void {
   for (const stack of previewExpiries(draft.state).keys())
     draft.addNote(
-      `the preview ${stack} no longer expires, because its lifetime may have changed after the backup was made. To remove it: davit stack rm ${stack} --volumes`,
+      `the preview ${stack} no longer expires, because its lifetime may have changed after the backup was made. To remove it: \`davit stack rm ${stack} --volumes\``,
     );
   for (const { expiresAtMs, ...record } of draft.state.service.values())
     if (expiresAtMs !== undefined) draft.apply({ op: "put", kind: "service", record });
@@ -261,7 +261,7 @@ function reportEmptySlots(draft: AdoptionBuilder, endedTasks: readonly Task[]): 
     if (first === undefined) continue;
     const name = serviceNameOf(first, state);
     draft.addNote(
-      `${name}: ${tasks.length} of its tasks ended after the backup was made and will be started again. To remove the service: davit service rm ${name}`,
+      `${name}: ${tasks.length} of its tasks ended after the backup was made and will be started again. To remove the service: \`davit service rm ${name}\``,
     );
   }
 }
@@ -289,7 +289,9 @@ function reportNodeChanges(draft: AdoptionBuilder, routes: readonly RoutesSectio
   const meshNodeIds = new Set<string>(nodes.map(({ nodeId }) => nodeId));
   for (const { id, name } of knownNodes.values())
     if (!meshNodeIds.has(id))
-      draft.addNote(`${name} was removed after the backup was made. Remove it again: davit node rm --force ${name}`);
+      draft.addNote(
+        `${name} was removed after the backup was made. Remove it again: \`davit node rm --force ${name}\``,
+      );
   for (const { nodeId, name, endpoint, site } of nodes)
     if (!knownNodes.has(nodeId))
       draft.addNote(

@@ -62,7 +62,7 @@ export function blockVolumesUntilReported(backup: State, reports: NodeReports, a
     );
   if (nodesWithoutReport.length > 0 && state.volume.size > 0)
     notes.push(
-      `no new task may use a volume until ${nodesWithoutReport.map(({ name }) => name).join(", ")} ${nodesWithoutReport.length === 1 ? "has" : "have"} answered, because newer data may be there. If a node is gone for good: davit node confirm-dead NODE`,
+      `no new task may use a volume until ${nodesWithoutReport.map(({ name }) => name).join(", ")} ${nodesWithoutReport.length === 1 ? "has" : "have"} answered, because newer data may be there. If a node is gone for good: \`davit node confirm-dead NODE\``,
     );
   return { changes: [...adoption.changes, ...changes], notes };
 }

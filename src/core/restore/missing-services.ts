@@ -114,7 +114,7 @@ function portsOf(section: ServiceRoutes | undefined): readonly string[] {
 function describeOutdated(input: ComparisonInput, service: Service): readonly string[] {
   const { name } = service;
   if (wasRemovedAfterBackup(input, service))
-    return [`${name} is back, although the nodes no longer had it (to remove it: davit service rm ${name})`];
+    return [`${name} is back, although the nodes no longer had it (to remove it: \`davit service rm ${name}\`)`];
   const parts = [...missingParts(input, service), ...differentSettings(input, service.id)];
   return parts.length === 0 ? [] : [`${name} lacks ${parts.join(", ")}`];
 }
@@ -183,7 +183,7 @@ export function dashboardNotes(state: State, reports: NodeReports): readonly str
   if (reportedUrl === restoredUrl || !routes.some(({ kind }) => kind === "mesh")) return [];
   return [
     reportedUrl === undefined
-      ? `the dashboard is served at ${restoredUrl} again. To turn it off: davit dashboard disable`
-      : `the dashboard is no longer served at ${reportedUrl}. To turn it on there: davit dashboard enable HOST`,
+      ? `the dashboard is served at ${restoredUrl} again. To turn it off: \`davit dashboard disable\``
+      : `the dashboard is no longer served at ${reportedUrl}. To turn it on there: \`davit dashboard enable HOST\``,
   ];
 }

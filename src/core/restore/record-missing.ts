@@ -101,7 +101,7 @@ function lostTokenNotes(state: State, routes: readonly RoutesSection[]): readonl
     .filter((stack) => !hasConfinedWriter(state, stack))
     .map(
       (stack) =>
-        `${stack} had a confined token that the backup lacks, so davit now trusts its services like your own. Create it again: davit token create NAME --stack ${stack} --confined`,
+        `${stack} had a confined token that the backup lacks, so davit now trusts its services like your own. Create it again: \`davit token create NAME --stack ${stack} --confined\``,
     );
 }
 

@@ -184,7 +184,7 @@ function withForeignCopies(
     .filter((other) => state.node.has(other) && !ownNodeIds.includes(other) && isForeign(other))
     .sort();
   for (const node of nodeIds.flatMap((nodeId) => (previous.includes(nodeId) ? [] : nodeName(state, nodeId)))) {
-    const message = `${node} has a Docker volume ${name} that davit did not make, and leaves alone. To use its data instead, run davit volume use ${name} --node ${node}`;
+    const message = `${node} has a Docker volume ${name} that davit did not make, and leaves alone. To use its data instead, run \`davit volume use ${name} --node ${node}\``;
     changeSet.addEvent(eventOf("volume.other_data_found", { id, name }, message));
   }
   return observe(pin, { kind: "foreign", nodeIds });
@@ -307,7 +307,7 @@ function applyChoice(
   if (replica && copies.some(({ nodeId, history }) => nodeId === replica.nodeId && history?.role === "primary"))
     changeSet.addChange({ op: "delete", kind: "volumeReplica", id: replica.id });
   if (pin.conflict?.kind !== choice.kind) {
-    const message = `volume ${volume.name} is blocked, because davit cannot tell which copy of its data is the newest: see davit status`;
+    const message = `volume ${volume.name} is blocked, because davit cannot tell which copy of its data is the newest: see \`davit status\``;
     changeSet.addEvent(eventOf("volume.conflict", volume, message));
   }
   const successorId = choice.kind === "diverged" ? findSuccessor(copies, choice.nodeIds) : undefined;

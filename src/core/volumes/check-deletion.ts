@@ -33,7 +33,7 @@ export function risksOfDeletion(deletion: Deletion, { volumes, risks }: VolumeRi
 export function checkDeletion(deletion: Deletion, accepted: AcceptedRisk, input: VolumeRisks): void {
   const worst = worstRiskAbove(accepted, risksOfDeletion(deletion, input));
   if (worst === undefined) return;
-  const { volume, kind, risk, reason, hint = `to delete it: davit volume rm ${volume}` } = worst;
+  const { volume, kind, risk, reason, hint = `to delete it: \`davit volume rm ${volume}\`` } = worst;
   const original = input.volumes.find(({ name }) => name === volume)?.replaced?.volume;
   const owner = kind === "replaced" ? (original ?? volume) : volume;
   const parameter = risk === "current_unavailable" ? "" : ` (API: accept=${risk})`;
@@ -42,7 +42,7 @@ export function checkDeletion(deletion: Deletion, accepted: AcceptedRisk, input:
     const origin = owner === volume ? "" : `, which is old data of ${owner}`;
     throw new DavitError("conflict", `cannot delete ${data}${origin}: ${reason}`, { hint: hint + parameter });
   }
-  const override = parameter && `. To delete it: davit node rm ${deletion.node} --volumes${parameter}`;
+  const override = parameter && `. To delete it: \`davit node rm ${deletion.node} --volumes${parameter}\``;
   throw new DavitError(
     "conflict",
     `cannot delete the volumes of ${deletion.node}: it ${kind === "possible" ? "may have" : "has"} a copy of ${owner}: ${reason}`,

@@ -49,7 +49,9 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, context: Re
     .toSorted((a, b) => Number(a.isPoorChoice) - Number(b.isPoorChoice) || (b.at ?? "").localeCompare(a.at ?? ""))
     .map(({ text }) => text);
   const emptyCommand =
-    node === undefined ? `davit volume forget ${namesOf(group)}` : `davit volume adopt ${volume.name} --node ${node}`;
+    node === undefined
+      ? `\`davit volume forget ${namesOf(group)}\``
+      : `\`davit volume adopt ${volume.name} --node ${node}\``;
   const folder = group.length === 1 ? group[0]?.folder : undefined;
   const emptyStart = folder === undefined ? "without their data" : `with only what was deployed of '${folder}'`;
   const alternatives = others.length === 0 ? "" : `. Only if you want different data, run ${others.join(", or ")}`;
@@ -90,7 +92,7 @@ function promoteOptions(group: readonly VolumeView[], formatAge: FormatAge): rea
   const note = `the second copy on ${copy.node}${others}, ${formatAge(copy.at)} old${copy.isOfEarlierData === true ? ", from before the last import or restore" : ""}`;
   const caveat =
     copy.includesIntactVolumes === true ? "; the intact volumes of its services go back to that time too" : "";
-  return [{ ...copyOption(copied, copy.node, `davit volume promote ${name}`, note + caveat), at: copy.at }];
+  return [{ ...copyOption(copied, copy.node, `\`davit volume promote ${name}\``, note + caveat), at: copy.at }];
 }
 
 function restoreOptions(
@@ -115,7 +117,7 @@ function restoreOptions(
   const isPoorChoice = node === undefined && saved.some((one) => dataNodeWithRepository(one) !== undefined);
   const unsaved = group.filter((one) => one !== oldest && knownBackupTime(one.backup) === undefined);
   // A restore alone would leave volumes behind that have a second copy, or start them empty.
-  const afterPromotion = `davit volume promote ${oldest.name} and then davit volume restore ${oldest.name} (${note})`;
+  const afterPromotion = `\`davit volume promote ${oldest.name}\` and then \`davit volume restore ${oldest.name}\` (${note})`;
   if (unsaved.some(({ copy }) => copy?.at !== undefined))
     return [{ text: afterPromotion, at: undefined, isPoorChoice }];
   if ((node ?? context.group) === undefined && oldest.copy?.at !== undefined && oldest.copy.includesOtherVolumes)
@@ -129,7 +131,7 @@ function restoreOptions(
   ];
   return [
     {
-      text: `davit volume restore ${namesOf(group)} --node ${node ?? restoreNode} (${notes.join("; ")})`,
+      text: `\`davit volume restore ${namesOf(group)} --node ${node ?? restoreNode}\` (${notes.join("; ")})`,
       at,
       isPoorChoice,
     },
@@ -148,9 +150,9 @@ function oldCopyOptions(group: readonly VolumeView[], formatAge: FormatAge): rea
       const at = lastUsed.find((entry) => entry.node === node)?.at;
       const lastUse = at === undefined ? "" : `, last used ${formatAge(at)} ago`;
       const comparison = at !== undefined && at > (backup?.lastAt ?? at) ? ", newer than the backup" : "";
-      const firstStep = oldOnRemoved.includes(node) ? "; first add its host again with davit node add" : "";
+      const firstStep = oldOnRemoved.includes(node) ? "; first add its host again with `davit node add`" : "";
       const note = `old data${lastUse}${comparison}${otherVolumesCaveat(volume, node)}${firstStep}`;
-      return { ...copyOption(holders, node, `davit volume use ${name} --node ${node}`, note), at };
+      return { ...copyOption(holders, node, `\`davit volume use ${name} --node ${node}\``, note), at };
     }),
   );
 }

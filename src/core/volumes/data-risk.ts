@@ -149,7 +149,7 @@ function oldCopiesUsedWith(
 
 function pruneHint(volume: string, risk: AcceptedRisk): string {
   const command = `davit volume prune ${volume}`;
-  return risk === "maybe_last" ? `to delete it anyway: ${command} --force` : `to delete it: ${command}`;
+  return risk === "maybe_last" ? `to delete it anyway: \`${command} --force\`` : `to delete it: \`${command}\``;
 }
 
 function ownWrites(data: string, volume: string): Verdict {
@@ -172,7 +172,7 @@ function ifUnavailable(facts: DataFacts, volume: VolumeView): Verdict | undefine
   return {
     risk,
     reason: `its current data ${cause}, so the old data may be all that is left`,
-    hint: "davit status shows how to get the data back",
+    hint: "`davit status` shows how to get the data back",
   };
 }
 
@@ -197,7 +197,7 @@ function ifEmptied(facts: DataFacts, volume: VolumeView): Verdict | undefined {
   const causes = [
     volume.nodes.length === 0 && "it has no current data",
     volume.isForgotten === true &&
-      "it may have started empty after davit volume forget, davit volume rm --keep-data or davit node rm --volumes",
+      "it may have started empty after `davit volume forget`, `davit volume rm --keep-data` or `davit node rm --volumes`",
     hasKeptCopy && "during the last day it has lost most of its data, or its second copy was changed by hand",
     describeShrinkage(facts, volume, Math.max(0, ...oldSizes.map((size) => size.bytes ?? 0))) ?? false,
     unmeasuredNodes.length > 0 &&

@@ -98,7 +98,7 @@ function stillNeededNote({
   mayHaveUnknownServices,
   isDeclaredExternal,
 }: VolumeView): string | undefined {
-  const note = (reason: string): string => `keeping ${name}: ${reason}\n  to delete it: davit volume rm ${name}`;
+  const note = (reason: string): string => `keeping ${name}: ${reason}\n  to delete it: \`davit volume rm ${name}\``;
   if (isDeclaredExternal === true) return note("its stack has declared it as external");
   if (formerServices !== undefined)
     return note(

@@ -23,7 +23,7 @@ export function checkServicesWait(
         "conflict",
         `cannot restore these volumes together: ${service} could start before ${name} has its restored data`,
         {
-          hint: `first run davit stop ${service}, or leave out ${name}. If its node is lost, name another one with --node`,
+          hint: `first run \`davit stop ${service}\`, or leave out ${name}. If its node is lost, name another one with --node`,
         },
       );
   }

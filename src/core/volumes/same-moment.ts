@@ -2,6 +2,7 @@
 // comes back one volume at a time, so the services must not run in between. Pure.
 
 import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { inOneLine } from "../base/commands-in-text.ts";
 import { DavitError } from "../base/errors.ts";
 
 export type SameMoment = NonNullable<NonNullable<VolumeView["replacedData"]>[number]["sameMoment"]>;
@@ -47,9 +48,9 @@ export function describeSameMoment({ volumes }: SameMoment): string {
 
 /** Returns the command line that brings back replaced data, with all data of its moment. */
 export function commandToBringBack(replaced: string, sameMoment: SameMoment | undefined): string {
-  const uses = [replaced, ...(sameMoment?.volumes ?? [])].map((name) => `davit volume use ${name}`).join(" && ");
+  const uses = [replaced, ...(sameMoment?.volumes ?? [])].map((name) => `davit volume use ${name}`);
   const services = sameMoment?.activeServices.join(" ") ?? "";
-  return services === "" ? uses : `davit stop ${services} && ${uses} && davit start ${services}`;
+  return inOneLine(services === "" ? uses : [`davit stop ${services}`, ...uses, `davit start ${services}`]);
 }
 
 /** Throws `conflict` if services would start with the replaced data before the rest of its moment is back. */

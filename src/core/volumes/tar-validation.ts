@@ -24,7 +24,7 @@ const MAX_PADDING_BYTES = 1024 * 1024;
 const SPARSE_FLAG_OFFSET = { inHeader: 482, inMap: 504 };
 
 const NON_TAR_FORMATS: readonly { readonly magicBytes: string; readonly name: string; readonly hint: string }[] = [
-  { magicBytes: "PK", name: "a zip file", hint: "unpack it, then send the output of: tar -c -C FOLDER ." },
+  { magicBytes: "PK", name: "a zip file", hint: "unpack it, then send the output of: `tar -c -C FOLDER .`" },
   { magicBytes: "\u00FD7zXZ", name: "compressed with xz", hint: "send the output of: xz -dc FILE" },
   { magicBytes: "BZh", name: "compressed with bzip2", hint: "send the output of: bzip2 -dc FILE" },
   { magicBytes: "\u001F\u008B", name: "compressed with gzip", hint: "send the output of: gzip -dc FILE" },
@@ -114,7 +114,7 @@ function createPathCheck(action: string): EntryCheck {
         : tree.add(segmentsOf(path), isFolderEntry(type, path) ? "folder" : "file");
     if (problem !== undefined)
       throw new DavitError("invalid_input", `${action}: tar could not unpack ${JSON.stringify(path)}: ${problem}`, {
-        hint: "make the archive again with: tar -c -C FOLDER .",
+        hint: "make the archive again with: `tar -c -C FOLDER .`",
       });
   };
 }
@@ -245,20 +245,20 @@ function notTarError(action: string, start: Buffer): DavitError {
   return new DavitError("invalid_input", `${action}: ${reason}`, {
     hint:
       format?.hint ??
-      "for the files of a folder, send the output of: tar -c -C FOLDER . Load a database dump with davit service exec",
+      "for the files of a folder, send the output of: `tar -c -C FOLDER .` Load a database dump with `davit service exec`",
   });
 }
 
 function severalArchivesError(action: string): DavitError {
   const reason = "the input has several tar archives, and only the first would be unpacked";
   return new DavitError("invalid_input", `${action}: ${reason}`, {
-    hint: "unpack them into one folder, then send the output of: tar -c -C FOLDER .",
+    hint: "unpack them into one folder, then send the output of: `tar -c -C FOLDER .`",
   });
 }
 
 function parentFolderError(action: string, path: string): DavitError {
   return new DavitError("invalid_input", `${action}: the archive has a path with '..': ${JSON.stringify(path)}`, {
-    hint: "make the archive again with: tar -c -C FOLDER .",
+    hint: "make the archive again with: `tar -c -C FOLDER .`",
   });
 }
 

@@ -122,7 +122,7 @@ function configMapOf(
   if (size > MAX_MAP_BYTES)
     note("size", `${size} bytes are too large for a ConfigMap (1 MiB)`, "put it into the image or a volume");
   else if (size > MAX_ANNOTATION_BYTES)
-    note("size", `${size} bytes are too large for a plain kubectl apply`, "use kubectl apply --server-side");
+    note("size", `${size} bytes are too large for a plain kubectl apply`, "use `kubectl apply --server-side`");
   const contents = decodedFiles.map(({ key, bytes, data }) => toDataOrBinaryData(key, bytes, data));
   const mergeField = (field: "data" | "binaryData"): ManifestFields =>
     Object.assign({}, ...contents.map((content) => content[field])) as ManifestFields;

@@ -30,7 +30,7 @@ export function requirementOf(constraint: Constraint, addNote: AddNote): Require
   addNote(
     "deploy.placement.constraints",
     `'${[attribute, operator, value].join(" ").trim()}' cannot be checked in Kubernetes`,
-    "label the nodes with kubectl label node, and compare node.labels.NAME with whole values",
+    "label the nodes with `kubectl label node`, and compare node.labels.NAME with whole values",
   );
   return undefined;
 }

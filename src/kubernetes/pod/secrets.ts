@@ -17,6 +17,6 @@ export function addSecretNote({ addNote }: ServiceContext, secret: string): void
   addNote(
     "secrets",
     `the value of ${secret} is not in the manifests`,
-    `create it in the cluster: kubectl create secret generic ${secretName(secret)} --from-file=${SECRET_KEY}=FILE`,
+    `create it in the cluster: \`kubectl create secret generic ${secretName(secret)} --from-file=${SECRET_KEY}=FILE\``,
   );
 }

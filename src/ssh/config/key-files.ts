@@ -39,7 +39,7 @@ export function readKeys(
     throw new DavitError("invalid_input", `cannot read the SSH key ${missing}: there is no such file`);
   const cardMessages = isNone(pkcs11Provider)
     ? []
-    : [`davit uses a smart card only through ssh-agent (ssh-add -s ${pkcs11Provider})`];
+    : [`davit uses a smart card only through ssh-agent (\`ssh-add -s ${pkcs11Provider}\`)`];
   const keys = paths.map(readKey);
   const certificates = [...pathsOf(certificateFiles), ...paths.map((path) => `${path}-cert.pub`)].map(readIfPresent);
   return {
@@ -55,7 +55,7 @@ function readKey(path: string): KeyFiles {
   const publicText = readIfPresent(`${path}.pub`) || publicLineIn(text);
   const needsAgent = (reason: string, lockedKeys: readonly LockedKey[]): KeyFiles => ({
     identities: [publicText],
-    skippedKeyMessages: [`${path} ${reason}: load it into ssh-agent (ssh-add ${path})`],
+    skippedKeyMessages: [`${path} ${reason}: load it into ssh-agent (\`ssh-add ${path}\`)`],
     lockedKeys,
   });
   if (blobOfLine(text) === undefined && (isSecurityKey(text) || isSecurityKey(publicText)))

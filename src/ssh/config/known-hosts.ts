@@ -64,7 +64,7 @@ export function formatKnownHostsLine(address: SshAddress, hostKey: string): stri
 
 /** Returns the command that removes the keys of an address from the user's known_hosts. */
 export function removeKeyCommand(address: SshAddress): string {
-  return `ssh-keygen -R ${quoteWord(formatHost(address))}`;
+  return `\`ssh-keygen -R ${quoteWord(formatHost(address))}\``;
 }
 
 /** Returns the known key types for an address, in file order. The handshake must request one of them. */

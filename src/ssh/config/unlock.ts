@@ -13,7 +13,7 @@ export function unlockKey(path: string, keyText: string, passphrase: string): st
   const key = Array.isArray(parsed) ? parsed[0] : parsed;
   if (key === undefined || key instanceof Error) {
     throw new DavitError("invalid_input", `cannot unlock ${path}: ${key?.message ?? "the file has no key"}`, {
-      hint: `check the passphrase with: ssh-keygen -y -f ${path}`,
+      hint: `check the passphrase with: \`ssh-keygen -y -f ${path}\``,
     });
   }
   const pem = key.getPrivatePEM();

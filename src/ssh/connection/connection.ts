@@ -273,19 +273,19 @@ function isReadyTimeout(error: unknown): boolean {
 function handshakeError(target: SshTarget, error: Error, { handshakeTimeoutMs }: ConnectOptions): DavitError {
   if (isReadyTimeout(error)) {
     return new ConnectError(target, `the SSH login did not finish within ${handshakeTimeoutMs / 1000} s`, {
-      hint: "check whether the host is overloaded, and see the log of its SSH server (journalctl -u ssh)",
+      hint: "check whether the host is overloaded, and see the log of its SSH server (`journalctl -u ssh`)",
       cause: error,
     });
   }
   if (/no matching host key/i.test(error.message)) {
     return new ConnectError(target, "the host no longer has a host key of the known type", {
       kind: "host_key_changed",
-      hint: "the host was installed again, or another host answers at this address. If you know why, remove the old key (ssh-keygen -R)",
+      hint: "the host was installed again, or another host answers at this address. If you know why, remove the old key (`ssh-keygen -R`)",
       cause: error,
     });
   }
   return new ConnectError(target, describeSshError(error.message), {
-    hint: "see the log of the SSH server on the host (journalctl -u ssh). If it limits parallel logins (MaxStartups), try again",
+    hint: "see the log of the SSH server on the host (`journalctl -u ssh`). If it limits parallel logins (MaxStartups), try again",
     cause: error,
   });
 }

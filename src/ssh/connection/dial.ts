@@ -198,8 +198,8 @@ function socketUnreachableError(connection: Connection, path: string, reason: st
     {
       hint:
         path === PAIR_MEMBER_SOCKET
-          ? "check that the coordinator is running there (systemctl status davit)"
-          : "check that the agent is running there (systemctl status davit-agent)",
+          ? "check that the coordinator is running there (`systemctl status davit`)"
+          : "check that the agent is running there (`systemctl status davit-agent`)",
     },
   );
 }

@@ -61,7 +61,7 @@ function unreachableError(target: SshTarget, error: Error): DavitError {
   if (code === "ECONNREFUSED") {
     return new ConnectError(target, `connection refused: no SSH server answers on port ${target.port}`, {
       kind: "host_unreachable",
-      hint: "check the address, start its SSH server (systemctl enable --now ssh), or use the right port: user@host:port. If the host limits connections (ufw limit), wait 30 s",
+      hint: "check the address, start its SSH server (`systemctl enable --now ssh`), or use the right port: user@host:port. If the host limits connections (ufw limit), wait 30 s",
       cause: error,
     });
   }

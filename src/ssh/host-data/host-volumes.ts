@@ -20,7 +20,7 @@ export async function listVolumes(shell: HostCommands): Promise<ReadonlyMap<stri
   const result = await shell.exec(argv, { root: true });
   if (result.exitCode !== 0)
     throw new DavitError("unavailable", `cannot list the volumes of ${shell.target}: ${lastLine(result.stderr)}`, {
-      hint: "check Docker on the host: systemctl status docker",
+      hint: "check Docker on the host: `systemctl status docker`",
     });
   const lines = result.stdout.split("\n").filter((line) => line !== "");
   return new Map(

@@ -38,6 +38,6 @@ export async function readStateBackup(shell: HostCommands): Promise<Uint8Array> 
   if (exitCode !== NO_BACKUP_EXIT_CODE)
     throw new DavitError("unavailable", `cannot read the state backup on ${shell.target}: ${lastLine(stderr)}`);
   throw new DavitError("not_found", `there is no backup of a coordinator's state on ${shell.target}`, {
-    hint: "try another node, or use a file that 'davit backup' wrote: davit restore FILE",
+    hint: "try another node, or use a file that `davit backup` wrote: `davit restore FILE`",
   });
 }

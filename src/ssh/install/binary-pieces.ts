@@ -57,6 +57,6 @@ function outputOf(shell: HostCommands, path: string, { exitCode, stdout, stderr 
   if (exitCode === 0) return stdout;
   const directory = path.slice(0, path.lastIndexOf("/"));
   throw new DavitError("bootstrap_failed", `cannot copy davit to ${shell.target}: ${lastLine(stderr)}`, {
-    hint: `check the free space for ${directory} (df -h ${directory}), then try again`,
+    hint: `check the free space for ${directory} (\`df -h ${directory}\`), then try again`,
   });
 }

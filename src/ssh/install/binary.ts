@@ -99,6 +99,6 @@ function checkInstallation(shell: HostCommands, path: string, result: ExecResult
     hint:
       result.exitCode === TEST_RUN_FAILED
         ? `check that an x86 processor has SSE4.2 (grep sse4_2 /proc/cpuinfo), and that ${directory} is not mounted noexec`
-        : `check the free space for ${directory} (df -h ${directory}), then try again`,
+        : `check the free space for ${directory} (\`df -h ${directory}\`), then try again`,
   });
 }

@@ -35,8 +35,8 @@ export async function installRestic(host: HostCommands, nodeName: string, isFres
     });
   } catch (cause) {
     const remedy = hasApt
-      ? `Run apt-get install restic on ${nodeName}`
-      : `Rocky Linux, AlmaLinux and RHEL have restic in EPEL: run dnf install epel-release on ${nodeName}`;
+      ? `Run \`apt-get install restic\` on ${nodeName}`
+      : `Rocky Linux, AlmaLinux and RHEL have restic in EPEL: run \`dnf install epel-release\` on ${nodeName}`;
     throw new DavitError("unavailable", `${reasonOf(cause)}. ${remedy}, or put restic into /usr/local/bin`, { cause });
   }
 }

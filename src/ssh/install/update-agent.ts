@@ -44,7 +44,7 @@ export async function updateAgent(
   const facts = await gatherFacts(shell, true);
   if (facts.davitInstallation.nodeFileText === "") {
     throw new DavitError("bootstrap_failed", `cannot update the agent on ${shell.target}: the host is not a node`, {
-      hint: `add it first: davit node add ${shell.target}`,
+      hint: `add it first: \`davit node add ${shell.target}\``,
     });
   }
   const binary = await input.binaryFor(architectureOfHost(facts));

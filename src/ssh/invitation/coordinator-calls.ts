@@ -104,15 +104,15 @@ function noAnswerError({ expiresAtMs }: JoinToken, failures: readonly Failure[],
       "unauthenticated",
       `cannot join: the token expired at ${new Date(expiresAtMs).toISOString()}`,
       {
-        hint: "run davit node invite again, and join with the new token. The steps that are done are not repeated",
+        hint: "run `davit node invite` again, and join with the new token. The steps that are done are not repeated",
       },
     );
   if (isRefused)
     return new DavitError("unauthenticated", "cannot join: the gateways do not accept this token", {
-      hint: "the token has expired, a newer one for the same name has replaced it, its node was removed, or the coordinator is not running. Run davit node invite again",
+      hint: "the token has expired, a newer one for the same name has replaced it, its node was removed, or the coordinator is not running. Run `davit node invite` again",
     });
   return new DavitError("ssh_failed", "cannot join: no gateway leads to the coordinator", {
     details: failures.map(({ gateway, error }) => ({ where: formatAddress(gateway), message: reasonOf(error) })),
-    hint: "this device must reach the SSH port of a gateway. Check its network and the gateways' addresses (davit site ls), then run the same command again. A token has the gateways of the time when it was made: after adding or changing one, run davit node invite again",
+    hint: "this device must reach the SSH port of a gateway. Check its network and the gateways' addresses (`davit site ls`), then run the same command again. A token has the gateways of the time when it was made: after adding or changing one, run `davit node invite` again",
   });
 }

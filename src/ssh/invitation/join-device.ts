@@ -136,7 +136,7 @@ async function findSshServer(
   const port = Number(facts.sshd["port"]?.[0] ?? 22);
   const hostKey = await readHostKey(port).catch((cause: unknown) => {
     throw new DavitError("preflight_failed", `this machine cannot join: no SSH server answers on 127.0.0.1:${port}`, {
-      hint: "install and start one (apt install openssh-server; systemctl enable --now ssh), without a ListenAddress. The coordinator logs in through WireGuard, so the router needs no open port",
+      hint: "install and start one (`apt install openssh-server`; `systemctl enable --now ssh`), without a ListenAddress. The coordinator logs in through WireGuard, so the router needs no open port",
       cause,
     });
   });
@@ -182,11 +182,11 @@ async function waitForHandshake({ shell, sleep }: JoinDeviceInput, gateways: Gat
   }
   if ((await shell.exec(["wg", "show", "davit-wg"])).exitCode !== 0)
     throw new DavitError("bootstrap_failed", "cannot join: the agent could not start WireGuard", {
-      hint: "see journalctl -u davit-agent, then run the same command again",
+      hint: "see `journalctl -u davit-agent`, then run the same command again",
     });
   const addresses = gateways.map((gateway) => formatMeshEndpoint(gateway)).join(", ");
   throw new DavitError("unavailable", `cannot join: no gateway answers over UDP (${addresses})`, {
-    hint: "allow outgoing UDP to that port in this site's firewall, and incoming UDP in the gateway's. The node then connects by itself. If the port is wrong, correct it with davit node update NODE --gateway, and run this command again",
+    hint: "allow outgoing UDP to that port in this site's firewall, and incoming UDP in the gateway's. The node then connects by itself. If the port is wrong, correct it with `davit node update NODE --gateway`, and run this command again",
   });
 }
 
@@ -200,7 +200,7 @@ async function waitUntilReady(
     if (isReady) return { value: undefined, message: `the coordinator has connected to ${name}`, note: "" };
     if (requestsLeft === 1)
       throw new DavitError("timeout", `${name} has joined, but is not ready: ${reason}`, {
-        hint: "the coordinator keeps trying, and davit node ls shows when it succeeds. On this device, see journalctl -u davit-agent -u ssh",
+        hint: "the coordinator keeps trying, and `davit node ls` shows when it succeeds. On this device, see `journalctl -u davit-agent -u ssh`",
       });
   }
 }

@@ -35,7 +35,7 @@ export function decodeToken(text: string): JoinToken {
   const token = text.replaceAll(/\s/g, "");
   if (!token.startsWith(PREFIX))
     throw new DavitError("invalid_input", `cannot join: this is not a token for joining, which starts with ${PREFIX}`, {
-      hint: "davit node invite NAME prints one",
+      hint: "`davit node invite NAME` prints one",
     });
   const body = token.slice(0, -CHECKSUM_CHARS);
   if (token.slice(-CHECKSUM_CHARS) !== checksumOf(body))

@@ -101,7 +101,7 @@ export class GatewayLinks {
         reasons.push(`through ${gateway.name}: ${describeFailure(error)}`);
       }
     }
-    const reason = reasons.join("; ") || "the cluster has no gateway. Run davit node update NODE --gateway HOST";
+    const reason = reasons.join("; ") || "the cluster has no gateway. Run `davit node update NODE --gateway HOST`";
     throw new DavitError("ssh_failed", `cannot reach ${node.name} ${reasons.length === 0 ? "because " : ""}${reason}`);
   }
 

@@ -27,7 +27,7 @@ export const OWN_NODE: OwnNode = {
     const socket = connect(path);
     await once(socket, "connect").catch((cause: unknown) => {
       throw new DavitError("unavailable", `cannot reach the agent on the coordinator's machine: ${reasonOf(cause)}`, {
-        hint: "check that the agent is running there (systemctl status davit-agent)",
+        hint: "check that the agent is running there (`systemctl status davit-agent`)",
         cause,
       });
     });

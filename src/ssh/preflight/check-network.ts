@@ -35,7 +35,7 @@ function checkAddressPool(facts: HostFacts, context: PreflightContext): readonly
       where: "addresses",
       isBlocking: true,
       message: `the cluster's address pool ${context.addressPool} overlaps with networks of the host: ${[...descriptions].join(", ")}`,
-      hint: "change the networks of the host, or create a cluster with another pool (davit init --address-pool). The pool cannot be changed later",
+      hint: "change the networks of the host, or create a cluster with another pool (`davit init --address-pool`). The pool cannot be changed later",
     },
   ];
 }
@@ -51,7 +51,7 @@ function checkMeshPort(facts: HostFacts, { mesh }: PreflightContext): readonly F
       where: "mesh",
       isBlocking: true,
       message: `a program on the host uses UDP port ${mesh.port}, which the nodes need for their connections`,
-      hint: `find it with ss -lnup 'sport = :${mesh.port}' and move that program to another port: davit uses the same port on all nodes`,
+      hint: `find it with \`ss -lnup 'sport = :${mesh.port}'\` and move that program to another port: davit uses the same port on all nodes`,
     },
   ];
 }
@@ -74,7 +74,7 @@ function checkPublishedPorts(
         where: "ports",
         isBlocking: true,
         message: `a program on the host uses port ${port}/${protocol}, which ${service} publishes on every node`,
-        hint: `find the program (ss -${protocol === "tcp" ? "lntp" : "lnup"} 'sport = :${port}') and stop or move it, or publish another port of ${service}: once the host has joined, connections to the port go to ${service}`,
+        hint: `find the program (\`ss -${protocol === "tcp" ? "lntp" : "lnup"} 'sport = :${port}'\`) and stop or move it, or publish another port of ${service}: once the host has joined, connections to the port go to ${service}`,
       },
     ];
   });
@@ -101,7 +101,7 @@ function checkIpv6({ ipv6Networks }: HostFacts, { ipv6NodeNames = [] }: Prefligh
       where: "mesh",
       isBlocking: false,
       message: `the host has no IPv6 address, so it cannot reach ${ipv6NodeNames.join(", ")} at theirs`,
-      hint: "give the host IPv6, unless those nodes have IPv4 too. davit node check tests the connections",
+      hint: "give the host IPv6, unless those nodes have IPv4 too. `davit node check` tests the connections",
     },
   ];
 }

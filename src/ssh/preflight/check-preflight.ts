@@ -27,7 +27,7 @@ const MIN_MEMORY_BYTES = 440 * MIB;
  */
 const MAX_SKEW_MS = 60_000;
 const WARN_SKEW_MS = 2_000;
-const RELOAD_HINT = "then reload the SSH server (systemctl reload ssh)";
+const RELOAD_HINT = "then reload the SSH server (`systemctl reload ssh`)";
 
 /** Runs all checks. Findings that block the join come first, then warnings. */
 export function checkPreflight(facts: HostFacts, context: PreflightContext): readonly Finding[] {
@@ -106,7 +106,8 @@ function checkIngressPorts({ webServers, davitInstallation }: HostFacts): readon
   const uses = webServers
     .filter(({ program }) => program !== "haproxy" || davitInstallation.nodeFileText === "")
     .map(
-      ({ port, program }) => `${program === "docker-proxy" ? "a container (see docker ps)" : program} has port ${port}`,
+      ({ port, program }) =>
+        `${program === "docker-proxy" ? "a container (see `docker ps`)" : program} has port ${port}`,
     );
   if (uses.length === 0) return [];
   const message = `${[...new Set(uses)].join(" and ")}, so this host will serve no HTTP routes`;
@@ -118,7 +119,7 @@ function checkSelinux({ isSelinuxEnforcing }: HostFacts): readonly Finding[] {
   return warning(
     "selinux",
     "SELinux is enforcing, and davit has not been tested with it. davit's agent and HAProxy run unconfined",
-    "if something fails, look for denials with ausearch -m avc",
+    "if something fails, look for denials with `ausearch -m avc`",
   );
 }
 
@@ -144,7 +145,7 @@ function checkKernelFeatures(facts: HostFacts): readonly Finding[] {
   // Rocky Linux and AlmaLinux 10 have br_netfilter in this package.
   const hint =
     facts.packageManager === "dnf"
-      ? `install the kernel's other modules: dnf install kernel-modules-extra-${facts.kernel}`
+      ? `install the kernel's other modules: \`dnf install kernel-modules-extra-${facts.kernel}\``
       : "use a kernel of the distribution, or load the module (modprobe) and add it to /etc/modules-load.d";
   const missing = Object.entries(REQUIRED_KERNEL_FEATURES).filter(([name]) => facts.features[name] === "no");
   return missing.flatMap(([name, purpose]) =>
@@ -175,7 +176,7 @@ function checkDisk(facts: HostFacts): readonly Finding[] {
     return blocker(
       "disk",
       `${dir} has ${formatMib(free)} of free space, but needs ${formatMib(requiredBytes)}`,
-      `free some space (df -h ${dir})`,
+      `free some space (\`df -h ${dir}\`)`,
     );
   });
 }
@@ -199,7 +200,7 @@ function checkClock(facts: HostFacts, context: PreflightContext): readonly Findi
   const minSkewMs = Math.abs(skewMs) - context.clockUncertaintyMs - CLOCK_ERROR_MS;
   if (!(minSkewMs > WARN_SKEW_MS)) return [];
   const message = `its clock is ${(Math.abs(skewMs) / 1000).toFixed(0)} s ${skewMs > 0 ? "ahead of" : "behind"} the coordinator's`;
-  const hint = "turn on time synchronisation on both machines (timedatectl set-ntp true)";
+  const hint = "turn on time synchronisation on both machines (`timedatectl set-ntp true`)";
   return minSkewMs > MAX_SKEW_MS ? blocker("clock", message, hint) : warning("clock", message, hint);
 }
 
@@ -213,8 +214,8 @@ function checkMembership(facts: HostFacts, context: PreflightContext): readonly 
     "membership",
     `the host is already node ${name} of this cluster`,
     facts.davitInstallation.isCoordinatorConnected
-      ? `to reach it at this address from now on: davit node update ${name} --address ${context.sshAddress}`
-      : `if it is ${name} with a new address: davit node update ${name} --address ${context.sshAddress}. If it is a clone of ${name}, start ${name} and add the clone again`,
+      ? `to reach it at this address from now on: \`davit node update ${name} --address ${context.sshAddress}\``
+      : `if it is ${name} with a new address: \`davit node update ${name} --address ${context.sshAddress}\`. If it is a clone of ${name}, start ${name} and add the clone again`,
     { kind: "already_node", node: name },
   );
 }
@@ -225,7 +226,7 @@ function checkMembership(facts: HostFacts, context: PreflightContext): readonly 
  */
 function checkOtherCluster({ davitInstallation }: HostFacts, { nodeName, clusterId }: NodeFile): readonly Finding[] {
   const message = `the host is node ${nodeName} of another davit cluster (${clusterId.slice(0, 8)})`;
-  const hint = `first remove it from that cluster: davit node rm ${nodeName}`;
+  const hint = `first remove it from that cluster: \`davit node rm ${nodeName}\``;
   if (davitInstallation.isCoordinatorConnected)
     return blocker("membership", `${message}, whose coordinator is connected to it`, hint);
   const count =
@@ -233,7 +234,7 @@ function checkOtherCluster({ davitInstallation }: HostFacts, { nodeName, cluster
   return blocker(
     "membership",
     `${message}, and has ${count} of that cluster; no coordinator is connected to it now`,
-    `${hint}. If only its coordinator is lost, bring it back with its services, secrets and the password of its volume backups: davit restore --from user@host. If that cluster no longer exists, join with --take-over: it removes these containers and keeps the volumes`,
+    `${hint}. If only its coordinator is lost, bring it back with its services, secrets and the password of its volume backups: \`davit restore --from user@host\`. If that cluster no longer exists, join with --take-over: it removes these containers and keeps the volumes`,
     { kind: "abandoned_node" },
   );
 }
@@ -295,7 +296,7 @@ function checkSshLogin(facts: HostFacts): readonly Finding[] {
     return warning(
       "sshd",
       "the SSH server's settings cannot be read, so davit assumes the defaults",
-      "if the join fails, run sshd -T on the host to see why",
+      "if the join fails, run `sshd -T` on the host to see why",
     );
   const findings: Finding[] = [];
   const valuesOf = (name: string): readonly string[] => (sshd[name] ?? []).filter((word) => word !== "none");

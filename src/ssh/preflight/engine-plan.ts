@@ -71,7 +71,7 @@ function planDnf(facts: HostFacts): EnginePlan {
   return {
     kind: "impossible",
     message: `no repository of ${facts.os.name} offers Docker`,
-    hint: "add Docker's repository (dnf config-manager --add-repo), or install Docker 20.10 or later yourself, then run the same command again",
+    hint: "add Docker's repository (`dnf config-manager --add-repo`), or install Docker 20.10 or later yourself, then run the same command again",
   };
 }
 

@@ -19,7 +19,7 @@ export async function chooseOwnAddress(
   const address = ownAddressOf(facts);
   if (address === undefined) {
     const message =
-      "the host has no address that other nodes can reach; set one later with davit node update --address";
+      "the host has no address that other nodes can reach; set one later with `davit node update --address`";
     return { value: { host: loopbackHost }, message };
   }
   if (await isSameSshServerAt(address))

@@ -38,7 +38,7 @@ export class ContainerFile {
   /** Use the result only in calls that do not follow a link at the end of a path. */
   hostPathOf(name: string): Buffer {
     if (!this.stats.isDirectory()) throw new Error(`${this.path} is not a directory`);
-    if (this.belongsToKernel) throw new Error(`the files in ${this.path} belong to the kernel: use davit exec`);
+    if (this.belongsToKernel) throw new Error(`the files in ${this.path} belong to the kernel: use \`davit exec\``);
     return Buffer.from(`${this.handle}/${name}`, "latin1");
   }
 

@@ -64,7 +64,7 @@ export class ContainerdCheck {
     });
     this.#stoppedSinceMs = probeResult === "stopped" ? (this.#stoppedSinceMs ?? performance.now()) : undefined;
     if (this.#stoppedSinceMs !== undefined && performance.now() - this.#stoppedSinceMs >= this.#timeoutMs)
-      throw new EngineError("failed", "containerd is not running; run 'systemctl start containerd'");
+      throw new EngineError("failed", "containerd is not running; run `systemctl start containerd`");
   }
 
   /** The process ID of the running Docker daemon is in docker.pid next to docker.sock, on tmpfs. */

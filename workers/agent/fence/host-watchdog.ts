@@ -144,7 +144,7 @@ export class HostWatchdog implements Watchdog {
     if (!(await this.#installFiles()) && (await this.#waitForCheck(MAX_CHECK_AGE_MS / 2))) return;
     await runOrThrow(this.#context.run, "cannot start it", ["systemctl", "restart", WATCHDOG_UNIT], SYSTEMCTL_OPTIONS);
     if (await this.#waitForCheck(TEST_TIMEOUT_MS)) return;
-    throw new DavitError("unavailable", `it does not run: see journalctl -u ${WATCHDOG_UNIT} on the host`);
+    throw new DavitError("unavailable", `it does not run: see \`journalctl -u ${WATCHDOG_UNIT}\` on the host`);
   }
 
   /** Returns whether a file has changed. */

@@ -45,7 +45,7 @@ export async function serveExec(
     );
   if (functionAssignmentOf(context, taskId) !== undefined && /^(\/bin\/)?(ba)?sh$/.test(request.argv[0] ?? ""))
     throw new DavitError("conflict", "cannot start a shell: the container of a function has none", {
-      hint: "see davit function logs FUNCTION, or run the function on your machine with davit function dev",
+      hint: "see `davit function logs FUNCTION`, or run the function on your machine with `davit function dev`",
     });
   const serve = (): Promise<void> =>
     serveSession(socket, initialBytes, (onOutput) =>

@@ -18,7 +18,7 @@ export async function handleMeasurePeer(core: AgentCore, query: QueryReader<"pee
   const peer = mesh?.nodes.find((node) => node.nodeId === query.get("peer"));
   if (mesh === undefined || self === undefined)
     throw new DavitError("not_yet", "cannot measure the mesh: this node is not part of it yet", {
-      hint: "wait until the node is ready: davit node ls",
+      hint: "wait until the node is ready: `davit node ls`",
     });
   if (peer === undefined || peer === self)
     throw new DavitError("not_found", "cannot measure the mesh: this node does not know the other node yet", {

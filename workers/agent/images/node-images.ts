@@ -211,7 +211,7 @@ export class NodeImages {
       const idleMs = Math.min(waitedMs, clock.bootMs() - progressAtMs);
       if (!isMissingOnCoordinator && idleMs < FETCH_TIMEOUT_MS) return false;
       const reason = isMissingOnCoordinator
-        ? "the coordinator does not have it; send it again with davit deploy --build or davit image push"
+        ? "the coordinator does not have it; send it again with `davit deploy --build` or `davit image push`"
         : "the coordinator has not sent it; check that the coordinator is running, and read its log";
       throw new EngineError("failed", `image ${image}: ${reason}. Other nodes: ${reasonOf(error)}`);
     }

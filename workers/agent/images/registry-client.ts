@@ -178,7 +178,7 @@ async function request(
     );
   if (response.status === 404) throw new DavitError("not_found", "it has no such image");
   if (response.status === 401 || response.status === 403)
-    throw new Error("access is denied; the image does not exist there, or you must log in with davit registry login");
+    throw new Error("access is denied; the image does not exist there, or you must log in with `davit registry login`");
   if (!response.ok) throw new Error(`it answered with status ${response.status}`);
   return response;
 }

@@ -88,7 +88,7 @@ export async function runOrThrow(
   throw new DavitError("unavailable", `${action}: ${argv.slice(0, 4).join(" ")}: ${output}`, {
     hint:
       result.exitCode === 127
-        ? `install the package that has ${argv[0] ?? "it"} on the host, or run davit upgrade, which installs it`
+        ? `install the package that has ${argv[0] ?? "it"} on the host, or run \`davit upgrade\`, which installs it`
         : "see the agent's log on the host",
   });
 }

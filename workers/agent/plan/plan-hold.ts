@@ -20,5 +20,5 @@ export function holdWaitReason(
       state === "exited" && startedAtMs !== undefined && isExitUnobserved !== true,
   );
   if (volume === undefined || (hasJustRun && leaseMs === undefined)) return undefined;
-  return `waits because another node may have newer data of volume ${volume.name}: see davit status`;
+  return `waits because another node may have newer data of volume ${volume.name}: see \`davit status\``;
 }

@@ -99,7 +99,7 @@ export function prepareBridge(input: PlanInput): Preparation {
         kind: "waiting",
         reason:
           bridge.subnet === node.subnet
-            ? `network ${BRIDGE} on ${node.nodeName} was not created for a mesh (${bridge.mismatch?.reason}), and has ${bridge.containerCount} containers: it is recreated once no container uses it (davit node drain ${node.nodeName})`
+            ? `network ${BRIDGE} on ${node.nodeName} was not created for a mesh (${bridge.mismatch?.reason}), and has ${bridge.containerCount} containers: it is recreated once no container uses it (\`davit node drain ${node.nodeName}\`)`
             : `network ${BRIDGE} on ${node.nodeName} has subnet ${bridge.subnet} instead of ${node.subnet}, and ${bridge.containerCount} containers use it: remove them and the network`,
         wakeAtMs: bridge.atMs + BRIDGE_RETRY_MS,
       };
@@ -227,7 +227,7 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
         return {
           kind: "rejected",
           cause: "volume",
-          reason: `volume ${name} is gone from ${nodeName}, where its data was: mount Docker's disk if that is missing. Otherwise use its second copy (davit volume promote ${name}) or a backup (davit volume restore ${name}) if it has one. As a last resort, start with an empty volume: davit volume adopt ${name} --node ${nodeName}`,
+          reason: `volume ${name} is gone from ${nodeName}, where its data was: mount Docker's disk if that is missing. Otherwise use its second copy (\`davit volume promote ${name}\`) or a backup (\`davit volume restore ${name}\`) if it has one. As a last resort, start with an empty volume: \`davit volume adopt ${name} --node ${nodeName}\``,
         };
       }
       return (

@@ -553,7 +553,7 @@ function planPaused(
   if (plan.operations.length > 0) return plan;
   const deadlineMs = pausedAtMs + MAX_EXPECTED_PAUSE_MS;
   if (input.nowMs < deadlineMs) return { ...plan, run, wakeAtMs: deadlineMs };
-  const reason = `its container is paused: run docker unpause ${container.name} on its host`;
+  const reason = `its container is paused: run \`docker unpause ${container.name}\` on its host`;
   return { ...plan, run: advanceRun(run, "running", input.nowMs, { healthy: false, reason }) };
 }
 

@@ -13,7 +13,7 @@ export function writeWarning(mount: Mount, folder: Folder, uid: number): string 
   if ((folder.mode & writeBit) !== 0) return undefined;
   const remedy =
     mount.kind === "volume" && folder.uid !== uid
-      ? `run 'chown -R ${uid}:${uid} ${folder.path}' on this node`
+      ? `run \`chown -R ${uid}:${uid} ${folder.path}\` on this node`
       : `let the user ${uid} write to ${folder.path} on this node`;
   return `davit: this program cannot write to ${mount.target}, which belongs to the user ${folder.uid}: ${remedy}, or mount it read-only\n`;
 }

@@ -366,6 +366,6 @@ export class AgentSession implements OpenSession {
 /** Returns the error for a protocol version mismatch. The coordinator shows it as the node's message. */
 function protocolMismatchMessage(protocol: number): string {
   return protocol < HANDSHAKE_VERSION
-    ? "this coordinator is too old for the node's agent: run davit upgrade with the newest davit"
-    : "the node's agent is too old for this coordinator: run davit upgrade";
+    ? "this coordinator is too old for the node's agent: run `davit upgrade` with the newest davit"
+    : "the node's agent is too old for this coordinator: run `davit upgrade`";
 }

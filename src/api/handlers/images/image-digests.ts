@@ -92,7 +92,7 @@ export async function checkImages(backend: Backend, stack: string | undefined): 
         ...view,
         latestDigest: result.digest,
         state: "unknown",
-        reason: "the deployed version of the service records no digest; davit deploy --pull records one",
+        reason: "the deployed version of the service records no digest; `davit deploy --pull` records one",
       };
     return { ...view, latestDigest: result.digest, state: result.digest === imageDigest ? "current" : "outdated" };
   });

@@ -41,7 +41,7 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       if ([...backend.world().state.service.values()].some(({ stack }) => stack === params.name))
         return nodeQueries.run(actor, "image volumes", params.name, () => unmountedVolumes(backend, params.name));
       throw new DavitError("not_found", `there is no stack '${params.name}'`, {
-        hint: "list the stacks: davit stack ls",
+        hint: "list the stacks: `davit stack ls`",
       });
     },
     "POST /v1/image-uploads": async ({ body, actor }) => {

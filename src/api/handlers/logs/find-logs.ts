@@ -71,7 +71,7 @@ function withEdgeTimeout(
   node: Node,
   listing: Promise<NodeListing>,
 ): Promise<NodeListing> {
-  const reason = `it did not answer within ${EDGE_TIMEOUT_MS / 1_000} s; davit service logs TASK waits longer`;
+  const reason = `it did not answer within ${EDGE_TIMEOUT_MS / 1_000} s; \`davit service logs TASK\` waits longer`;
   return answerWithin(options.clock, EDGE_TIMEOUT_MS, listing, { kind: "failed", node, logs: [], reason });
 }
 

@@ -53,7 +53,7 @@ export function notificationHandlers(deps: ApiDependencies): Handlers<typeof con
       throw new DavitError(
         "forbidden",
         `permission denied: the token '${actor.name}' is for the stack ${stack}, but notifications are about the whole cluster`,
-        { hint: "davit status shows the problems of the stack" },
+        { hint: "`davit status` shows the problems of the stack" },
       );
     },
   };

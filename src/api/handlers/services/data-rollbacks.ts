@@ -24,7 +24,7 @@ export function dataRollbackHandlers(deps: ApiDependencies): Handlers<typeof con
     "GET /v1/stacks/{name}/update-backup": async ({ params: { name }, actor }) => {
       requireStackAccess(deps, actor, "stack.deploy", name);
       if (servicesOfStack(backend.world().state, name).length === 0)
-        throw new DavitError("not_found", `there is no stack '${name}'`, { hint: "list the stacks: davit stack ls" });
+        throw new DavitError("not_found", `there is no stack '${name}'`, { hint: "list the stacks: `davit stack ls`" });
       await backend.clusterBackups.waitForUpdateBackup(name, BACKUP_WAIT_MS);
       const attempt = backend.clusterBackups.updateBackupOf(name);
       if (attempt === undefined) return { stage: "none", doneBytes: 0, totalBytes: 0, warnings: [] };

@@ -83,7 +83,7 @@ function jobLogSubject(
   return {
     ...subject,
     notFound: new DavitError("not_found", `there are no logs of run ${number} of ${service.name}`, {
-      hint: `list the runs: davit job history ${service.name}`,
+      hint: `list the runs: \`davit job history ${service.name}\``,
     }),
   };
 }

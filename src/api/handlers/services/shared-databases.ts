@@ -57,7 +57,8 @@ export function withOneOffDatabases(
   return withFoundDatabases(backend, create, query, {
     findShared: (_before, after, oneOff) => dataSharedWithOneOff(after, oneOff),
     describeTasks: ({ service }) => `${service.name} a second time`,
-    hintFor: () => "this command starts the server. Name a client instead, or reach the running server with davit exec",
+    hintFor: () =>
+      "this command starts the server. Name a client instead, or reach the running server with `davit exec`",
   });
 }
 

@@ -47,7 +47,7 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       const services = serviceViews(world, backend.nowMs(), name);
       if (services.length === 0)
         throw new DavitError("not_found", `there is no stack '${name}'`, {
-          hint: "list the stacks: davit stack ls",
+          hint: "list the stacks: `davit stack ls`",
         });
       const ids = new Set(services.map((service) => service.id));
       const tasks = [...world.state.task.values()].filter(
@@ -64,13 +64,13 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       const project = recordedProjectOf(backend.world().state, name);
       if (project !== undefined) return project;
       throw new DavitError("not_found", `no project is recorded for the stack '${name}'`, {
-        hint: "davit deploy records it",
+        hint: "`davit deploy records it`",
       });
     },
     "GET /v1/stacks/{name}/deployments": ({ params: { name } }) => {
       const deployments = deploymentViews(backend.world().state, name);
       if (deployments.length > 0) return deployments;
-      throw new DavitError("not_found", `there is no stack '${name}'`, { hint: "list the stacks: davit stack ls" });
+      throw new DavitError("not_found", `there is no stack '${name}'`, { hint: "list the stacks: `davit stack ls`" });
     },
     "PUT /v1/stacks/{name}": deployHandler(deps, currentEtagOf),
     "POST /v1/stacks/{name}/rollback": ({ params, query, actor, ifMatch }) =>

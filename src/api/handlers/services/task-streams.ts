@@ -40,7 +40,7 @@ export function taskStreamHandlers(deps: ApiDependencies): Handlers<typeof contr
       const { containerId } = view;
       if (isProgram(view))
         throw new DavitError("not_supported", `cannot copy files of ${view.name}: it is a program, not a container`, {
-          hint: "use cat or tar with davit exec -T",
+          hint: "use cat or tar with `davit exec -T`",
         });
       if (containerId === undefined) throw new DavitError("unavailable", `${view.name} has no container yet`);
       await writeAuditEntry(

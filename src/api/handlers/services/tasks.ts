@@ -65,7 +65,7 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
       // An outdated agent may run the command without the variables.
       if (env !== undefined && isOutdated(backend.world().state.nodeStatus.get(task.nodeId ?? "")))
         throw new DavitError("not_supported", `the agent of ${view.node} is too old to set variables for a command`, {
-          hint: "run davit upgrade, or prefix the command with 'env NAME=value'",
+          hint: "run `davit upgrade`, or prefix the command with 'env NAME=value'",
         });
       await writeAuditEntry(deps, actor, "task.exec", view.name, describeExec(argv, view.node));
       const node = task.nodeId === undefined ? undefined : backend.world().state.node.get(task.nodeId);

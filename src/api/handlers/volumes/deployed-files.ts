@@ -32,7 +32,7 @@ export async function readDeployedFiles(backend: ApiDependencies["backend"], vol
       : backend.dryRun((_state, { hashBytes }) => unchanged(listSentFiles(state, files, hashBytes)));
   if (listing !== undefined) return deployedFilesOf(listing);
   throw new DavitError("not_found", `the coordinator no longer has the files that were sent for ${volume.name}`, {
-    hint: "davit deploy sends them again",
+    hint: "`davit deploy` sends them again",
   });
 }
 

@@ -76,7 +76,7 @@ function unaskedWarnings(nodes: readonly string[], awaited: readonly string[]): 
   const node = nodes.length === 1 ? nodes.join() : "NODE";
   const describe = (places: string, remedy: string): string =>
     `${nodes.join(", ")} could not be asked for ${places}, so the service starts without any data that is there. To use such data, ${remedy} when the node is back`;
-  const use = `run davit volume use ${volumes.length === 1 ? volumes.join() : "VOLUME"} --node ${node}`;
+  const use = `run \`davit volume use ${volumes.length === 1 ? volumes.join() : "VOLUME"} --node ${node}\``;
   return [
     ...(volumes.length === 0 ? [] : [describe(`a Docker volume ${volumes.join(" or ")}`, use)]),
     ...(folders.length === 0 ? [] : [describe(folders.join(" or "), `add the constraint node.hostname == ${node}`)]),
@@ -116,6 +116,6 @@ async function askNode(
   throw new DavitError(
     "unavailable",
     `cannot ${verb}: cannot check whether ${node.name} already has data for ${awaited.join(", ")}: ${reasonOf(answer.error)}`,
-    { hint: `run the command again. To go on without that node, first run davit node pause ${node.name}` },
+    { hint: `run the command again. To go on without that node, first run \`davit node pause ${node.name}\`` },
   );
 }

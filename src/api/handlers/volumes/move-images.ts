@@ -21,7 +21,7 @@ export async function checkImagesForMove(backend: Backend, volume: string, trans
       throw new DavitError(
         "conflict",
         `cannot move volume ${volume} unless ${nodeName(state, transfer.to)} gets the image ${image}: ${answer.reason}`,
-        { hint: "make the image available in its registry, or send it with davit image push and deploy again" },
+        { hint: "make the image available in its registry, or send it with `davit image push` and deploy again" },
       );
   }
 }

@@ -111,7 +111,7 @@ function prepareBackup(backend: Backend, input: BackUpInput): Command<Volume> {
   );
   if (missing === undefined) return backUpVolume(input);
   throw new DavitError("not_found", `cannot back up ${volume}: there is no secret '${missing}'`, {
-    hint: "name a secret, not a file or a value. To store one: davit secret create NAME FILE",
+    hint: "name a secret, not a file or a value. To store one: `davit secret create NAME FILE`",
   });
 }
 
@@ -187,7 +187,7 @@ async function listSnapshots(
   } catch (error) {
     if (record.lastBackup !== undefined || !isRepositoryMissing(reasonOf(error))) rethrowWithHint(error, repository);
     throw new DavitError("not_found", `${repository} has no backups of ${volume.name} yet`, {
-      hint: `make one with davit volume backup ${volume.name}. If you expect backups there, check that their disk is mounted`,
+      hint: `make one with \`davit volume backup ${volume.name}\`. If you expect backups there, check that their disk is mounted`,
       cause: error,
     });
   }
@@ -250,7 +250,7 @@ function chooseSource(
     "not_found",
     `${repository} has no backup ${requestedId === "latest" ? "" : `${requestedId} `}of ${volume}`,
     {
-      hint: `see them: davit volume snapshots ${volume} --from ${repository}`,
+      hint: `see them: \`davit volume snapshots ${volume} --from ${repository}\``,
     },
   );
 }
@@ -266,7 +266,7 @@ export function readerNodeOf(
   const node = chooseReaderNode(world, volume?.id);
   if (node !== undefined) return node;
   throw new DavitError("unavailable", `no node answers that could read the backups of ${name}`, {
-    hint: "see davit node ls",
+    hint: "see `davit node ls`",
   });
 }
 

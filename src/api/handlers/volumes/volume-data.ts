@@ -95,7 +95,7 @@ async function prepareMoveCommand(
 ): Promise<Command<Volume>> {
   if (deletePrevious && node === undefined)
     throw new DavitError("invalid_input", "--delete-previous needs the name of the node that has the old data", {
-      hint: "name it: davit volume move VOLUME NODE --delete-previous",
+      hint: "name it: `davit volume move VOLUME NODE --delete-previous`",
     });
   const { backend } = deps;
   const fullNodes = new Map<NodeId, string>();

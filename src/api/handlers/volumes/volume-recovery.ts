@@ -135,7 +135,7 @@ async function keepDataOnDownNode(
       "unavailable",
       `the deletion of the old data of ${volume.name} on ${node.name} is cancelled, but that data cannot be used yet: ${node.name} does not answer`,
       {
-        hint: "the current data stays in use. When the node is back, davit volume ls lists its old data",
+        hint: "the current data stays in use. When the node is back, `davit volume ls` lists its old data",
       },
     );
 }
@@ -187,6 +187,6 @@ async function checkIfPrimaryDataIsGone({ backend }: ApiDependencies, { id, name
   if (lost.length === 0) return isPrimaryReady;
   const reason = `${nodeName(state, replica.nodeId)} no longer has ${lost.join(", ")}`;
   throw new DavitError("conflict", `cannot promote the copy of ${name}: ${reason}`, {
-    hint: `wait for the node with the data, or restore a backup: davit volume restore ${name} --node NODE`,
+    hint: `wait for the node with the data, or restore a backup: \`davit volume restore ${name} --node NODE\``,
   });
 }

@@ -40,7 +40,7 @@ export function taskUnavailableVolumeHint(world: World, nowMs: number, task: Tas
   const [service, template] = [world.state.service.get(task.serviceId), templateOf(world.state, task)];
   if (service === undefined || template === undefined) return undefined;
   if (service.firstReplicaOnly?.database !== undefined && task.slot > 1)
-    return `keep one replica: run davit service scale ${service.name}=1, and correct the Compose file. If the program can share its files, run that command with the number of replicas that you want, and agree`;
+    return `keep one replica: run \`davit service scale ${service.name}=1\`, and correct the Compose file. If the program can share its files, run that command with the number of replicas that you want, and agree`;
   return (
     dataObstacleHint(world, nowMs, task) ??
     unavailableVolumeHint(world, nowMs, service, volumeNames(template, task.slot)) ??
@@ -103,11 +103,11 @@ function repairAdvice(state: State, pin: FolderPin): string {
   const node = nodeOfPin(state, pin);
   if (node === undefined || (pin.isHostReplaced === true && node.availability !== "active"))
     return state.node.values().some((other) => other.name === name)
-      ? `${name} is another host now, without that data: to start there, run davit node activate ${name}`
+      ? `${name} is another host now, without that data: to start there, run \`davit node activate ${name}\``
       : `add the host again under the name ${name}`;
   return node.availability === "active" && node.confirmedDeadAtMs === undefined
     ? `bring ${name} back`
-    : `once ${name} is ready for tasks, run davit node activate ${name}`;
+    : `once ${name} is ready for tasks, run \`davit node activate ${name}\``;
 }
 
 /** Returns the hints for all of these volumes whose data is unavailable. Those of one lost node share a hint. */
@@ -141,7 +141,7 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
     earlier.length > 0 &&
     !earlier.some(({ id: nodeId }) => targetNodeProblem(world, nowMs, [id], nodeId) === undefined)
   )
-    return `the service gets the data under the name ${volume.name} on ${earlier.map(({ name }) => name).join(" or ")}, so let it run there; davit volume move can take the data elsewhere afterwards. To start empty instead, run davit volume forget ${volume.name}`;
+    return `the service gets the data under the name ${volume.name} on ${earlier.map(({ name }) => name).join(" or ")}, so let it run there; \`davit volume move\` can take the data elsewhere afterwards. To start empty instead, run \`davit volume forget ${volume.name}\``;
   const hostDataHint = hintForHostData(world, volume);
   if (hostDataHint !== undefined) return hostDataHint;
   const pin = state.volumePin.get(id);
@@ -189,8 +189,8 @@ function hintForSplitVolumes({ state }: World, volumes: readonly Volume[]): stri
   const [first] = pinnedVolumes;
   const other = pinnedVolumes.find(({ node }) => node !== first?.node);
   if (first === undefined || other === undefined) return undefined;
-  const moves = `davit volume move ${other.name} ${first.node}, or davit volume move ${first.name} ${other.node}`;
-  return `volume ${first.name} is on ${first.node} and ${other.name} is on ${other.node}, but a task needs both on one node. Run ${moves}. To go on without the data on ${other.node}, run davit volume adopt ${other.name} --node ${first.node}`;
+  const moves = `\`davit volume move ${other.name} ${first.node}\`, or \`davit volume move ${first.name} ${other.node}\``;
+  return `volume ${first.name} is on ${first.node} and ${other.name} is on ${other.node}, but a task needs both on one node. Run ${moves}. To go on without the data on ${other.node}, run \`davit volume adopt ${other.name} --node ${first.node}\``;
 }
 
 /**
@@ -217,7 +217,7 @@ function hintForOldCopies({ state, presence }: World, nowMs: number, volumes: re
   const [nodeId] = pinWithData?.nodeIds ?? [];
   if (pinWithData !== undefined && nodeId !== undefined) {
     const node = nodeName(state, nodeId);
-    return `volume ${pinWithData.volume.name} is on ${node}, which has old data of ${name}. To go on with that data, run davit volume use ${name} --node ${node}. To start with an empty volume, run davit volume move ${pinWithData.volume.name} NODE`;
+    return `volume ${pinWithData.volume.name} is on ${node}, which has old data of ${name}. To go on with that data, run \`davit volume use ${name} --node ${node}\`. To start with an empty volume, run \`davit volume move ${pinWithData.volume.name} NODE\``;
   }
   return recoveryAdvice(volumeView(state, volume), (time) => nowMs - Date.parse(time));
 }
@@ -242,11 +242,11 @@ function hintForNode(
       : `add the host again: ${command}. If it is gone for good, ${advice}`;
   }
   if (node.confirmedDeadAtMs !== undefined) {
-    const ifBack = `${node.name} works again, run davit node activate ${node.name}`;
+    const ifBack = `${node.name} works again, run \`davit node activate ${node.name}\``;
     return hasOtherData ? `${advice}. If ${ifBack}` : `if ${ifBack}. Otherwise ${advice}`;
   }
   if (world.presence.get(node.id) !== "ready") return `bring the node back. If it is gone for good, ${advice}`;
   if (engineDownCondition(world.state, node.id) !== undefined) return `start or restart Docker on ${node.name}`;
   if (node.availability === "active") return undefined;
-  return `run davit node activate ${node.name}, or move the data with davit volume move ${volume.name}`;
+  return `run \`davit node activate ${node.name}\`, or move the data with \`davit volume move ${volume.name}\``;
 }

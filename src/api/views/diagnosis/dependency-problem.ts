@@ -22,7 +22,7 @@ export function dependencyProblem(
   return {
     cause: "dependency",
     reason: unmet.reason,
-    hint: `read the logs (davit service logs ${unmet.blocker.name}), remove the cause, and deploy again`,
+    hint: `read the logs (\`davit service logs ${unmet.blocker.name}\`), remove the cause, and deploy again`,
     ...(service.previousVersion === undefined ? {} : { hasFailedUpdate: true }),
   };
 }

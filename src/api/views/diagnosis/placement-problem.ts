@@ -47,7 +47,7 @@ export function firstTaskProblem(
 export function placementHint(world: World, service: Service, task?: Task): string {
   const { volume, node } = misplacedVolumeOf(world, service, task) ?? {};
   if (volume !== undefined && node !== undefined)
-    return `the data of ${volume.name} is on ${node.name}, which the service's constraints exclude. Change the constraints, or move the data to a node that meets them: davit volume move ${volume.name}`;
+    return `the data of ${volume.name} is on ${node.name}, which the service's constraints exclude. Change the constraints, or move the data to a node that meets them: \`davit volume move ${volume.name}\``;
   const downNode = world.state.node.get(downNodeOf(world, service, "placement", task) ?? "");
   if (downNode === undefined) return PLACEMENT_HINT;
   return `repair the node ${downNode.name}. To do without it, change what the service asks for (replicas, constraints, resources, ports), or provide another node that meets these requirements`;

@@ -66,7 +66,7 @@ function withRouteProblem(
   const { reason, taskId } = routes[0];
   const slowStartHint =
     summary.healthy.length === 0 ? ". If it is only slow to start, raise healthcheck.start_period" : "";
-  const hint = `read the logs (davit service logs ${summary.service.name}), then correct the program or the route's port${slowStartHint}`;
+  const hint = `read the logs (\`davit service logs ${summary.service.name}\`), then correct the program or the route's port${slowStartHint}`;
   const isExplained =
     problem !== undefined && (problem.cause !== "not_listening" || hasFailedUpdate(world, summary.service));
   return {
@@ -87,7 +87,7 @@ function crashLoopProblem(world: World, nowMs: number, summary: ServiceSummary):
   return {
     cause: isUnhealthy ? "health_check" : "exit",
     reason: `${taskName(task, world.state)}: it has failed repeatedly${reason === "" ? "" : `. Last failure: ${reason}`}`,
-    hint: `read the logs (davit service logs ${service.name}), then correct ${correction}${rollbackHintOf(world.state, service, nowMs)}`,
+    hint: `read the logs (\`davit service logs ${service.name}\`), then correct ${correction}${rollbackHintOf(world.state, service, nowMs)}`,
     taskId: task.id,
     isCrashLoop: true,
   };
@@ -110,7 +110,7 @@ function endedTaskProblem(world: World, service: Service, activeTasks: readonly 
   return {
     cause: "ended",
     reason: `${name}: ${reason === "" ? CLEAN_EXIT_MESSAGE : reason}`,
-    hint: `run davit service restart ${service.name}. With 'restart: always' in the Compose file, davit restarts the task automatically`,
+    hint: `run \`davit service restart ${service.name}\`. With 'restart: always' in the Compose file, davit restarts the task automatically`,
     taskId: ended.id,
   };
 }
@@ -133,7 +133,7 @@ function slowStartProblem(
   return {
     cause: "slow_start",
     reason: `${name}: it is still ${state === "running" ? "not healthy" : state} after ${formatRoundedDuration(deadlineMs)}${reason === "" ? "" : `: ${reason}`}`,
-    hint: `read the logs (davit service logs ${version.spec.name}). If the task has none, check that its node can download the image`,
+    hint: `read the logs (\`davit service logs ${version.spec.name}\`). If the task has none, check that its node can download the image`,
     taskId: task.id,
   };
 }

@@ -60,7 +60,7 @@ export const TASK_RULES: readonly TaskRule[] = [
     applies: ({ world, task }) => isOnLostNode(world, task),
     cause: "node_lost",
     hint: ({ world, task }) =>
-      `bring the node back. If it is gone for good, run davit node confirm-dead ${world.state.node.get(task.nodeId ?? "")?.name}`,
+      `bring the node back. If it is gone for good, run \`davit node confirm-dead ${world.state.node.get(task.nodeId ?? "")?.name}\``,
   },
   {
     applies: ({ task }) => waitsForNode(task),
@@ -89,7 +89,7 @@ export const TASK_RULES: readonly TaskRule[] = [
       isClusterImage(templateOf(world.state, task)?.container.image ?? ""),
     cause: "image",
     hint: () =>
-      "the image is one that the cluster stores. If davit image ls shows that it is missing, push it again, or repeat the deployment that built it",
+      "the image is one that the cluster stores. If `davit image ls` shows that it is missing, push it again, or repeat the deployment that built it",
   },
   {
     applies: ({ status }) => hasFailed(status) && isImageFailure(failureCauseOf(status)),
@@ -99,7 +99,8 @@ export const TASK_RULES: readonly TaskRule[] = [
   {
     applies: ({ status }) => hasFailed(status) && lacksDockerChains(status?.reason ?? ""),
     cause: "container_start",
-    hint: () => "a flush of the node's firewall has deleted Docker's rules: run systemctl restart docker on that node",
+    hint: () =>
+      "a flush of the node's firewall has deleted Docker's rules: run `systemctl restart docker` on that node",
   },
   {
     applies: ({ status }) => hasFailed(status) && isStartFailure(failureCauseOf(status)),
@@ -170,6 +171,6 @@ function lacksRequiredPort({ requiredPorts }: Task, status: TaskStatus | undefin
 function readLogsHint({ world, service, task, status }: TaskContext, nextStep: string): string {
   const isLeftStoppedByPolicy = hasTerminated(status) && !hasExhaustedRetries(world.state, task);
   if (!isLeftStoppedByPolicy || hasFailedUpdate(world, service))
-    return `read the logs (davit service logs ${service.name}), then ${nextStep}`;
-  return `its restart policy does not start it again. Read its logs (davit service logs ${service.name}), remove the cause, and run davit service restart ${service.name}`;
+    return `read the logs (\`davit service logs ${service.name}\`), then ${nextStep}`;
+  return `its restart policy does not start it again. Read its logs (\`davit service logs ${service.name}\`), remove the cause, and run \`davit service restart ${service.name}\``;
 }

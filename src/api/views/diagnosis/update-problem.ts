@@ -31,7 +31,7 @@ export function withFailedUpdateHint(world: World, service: Service, hint: strin
 
 function pausedUpdateHint(world: World, service: Service): string {
   if (hasRecovered(world.state, service))
-    return `all its tasks are healthy again. To keep them, run davit rollout resume ${service.name}`;
+    return `all its tasks are healthy again. To keep them, run \`davit rollout resume ${service.name}\``;
   return `${service.isRollback ? "remove the cause, and" : "deploy a corrected version, or"} ${failedUpdateHint(world, service)}`;
 }
 
@@ -42,19 +42,19 @@ function failedUpdateHint({ state }: World, service: Service): string {
   // After a failed restart of a version that has worked, a rollback would undo an earlier deployment.
   const hasWorked = state.serviceVersion.get(versionKey(service.id, service.version))?.stable === true;
   if (hasWorked && !service.isRollback && state.rollout.get(service.id)?.fromVersion === service.version)
-    return `repeat the restart: davit service restart ${service.name}`;
+    return `repeat the restart: \`davit service restart ${service.name}\``;
   const { fromVersion, wasHealthy, isDataNewer } = state.rollout.get(service.id) ?? {};
   const volume = dataOf(state, service).find(({ kind }) => kind === "volume");
   const undo = dataRollbackAdvice(state, service.stack);
   if (undo !== undefined && service.isRollback)
-    return `continue the rollback: davit rollout resume ${service.name}. If this version cannot read the newer data, ${undo}. To keep all writes instead, return to the newer version: davit service rollback ${service.name} --to ${fromVersion}`;
+    return `continue the rollback: \`davit rollout resume ${service.name}\`. If this version cannot read the newer data, ${undo}. To keep all writes instead, return to the newer version: \`davit service rollback ${service.name} --to ${fromVersion}\``;
   if (undo !== undefined)
     return `roll back: ${rollbackCommandFor(state, service)} leaves the data as it is, which the new version may have changed. ${undo}`;
   if (service.isRollback && !service.isAutoRollback && wasHealthy === true && volume !== undefined)
-    return `continue the rollback: davit rollout resume ${service.name}. If this version cannot read the newer data, return to the newer version, which keeps all writes: davit service rollback ${service.name} --to ${fromVersion}. Or restore a backup from before the update, which loses the writes since: davit volume restore ${volume.source}`;
+    return `continue the rollback: \`davit rollout resume ${service.name}\`. If this version cannot read the newer data, return to the newer version, which keeps all writes: \`davit service rollback ${service.name} --to ${fromVersion}\`. Or restore a backup from before the update, which loses the writes since: \`davit volume restore ${volume.source}\``;
   if (isDataNewer === true && !service.isRollback)
     return `roll back, if the old version can use the files or you restore them, because the new one may have changed the data: ${rollbackCommandFor(state, service)}`;
   return service.isRollback
-    ? `continue the rollback: davit rollout resume ${service.name}`
+    ? `continue the rollback: \`davit rollout resume ${service.name}\``
     : `roll back: ${rollbackCommandFor(state, service)}`;
 }

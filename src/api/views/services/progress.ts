@@ -195,7 +195,7 @@ function completedMessage(state: State, service: Service): string {
   if (isRunSkipped(service)) return "completed earlier, and not run again";
   return servicesAwaiting(state, service).length > 0
     ? "completed"
-    : `completed; davit start ${service.name} runs it again`;
+    : `completed; \`davit start ${service.name}\` runs it again`;
 }
 
 function isRetrying(task: Task, status: TaskStatus | undefined): boolean {
@@ -452,7 +452,7 @@ function convergedOutcome(
     return { state: "watching", done: !waitMonitor, ok: true, message: rollout.message };
   const endedTask = activeTasks.find((task) => hasCompletedUnexpectedly(state, task));
   if (endedTask !== undefined) {
-    const message = `${taskName(endedTask, state)} has ended; to start it again, run davit service restart ${service.name}`;
+    const message = `${taskName(endedTask, state)} has ended; to start it again, run \`davit service restart ${service.name}\``;
     return { state: "converged", done: true, ok: true, message };
   }
   if (hasCompleted)

@@ -106,7 +106,7 @@ function withDelivery(
       : {
           ...view,
           ok: false,
-          message: `the ingress of ${reloading} does not serve its routes: davit node ls says why`,
+          message: `the ingress of ${reloading} does not serve its routes: \`davit node ls\` says why`,
         };
   const isServed = namesOf("applied") !== "";
   const isEarly = waitedMs < DEREGISTRATION_TIMEOUT_MS;

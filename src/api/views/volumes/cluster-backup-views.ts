@@ -44,7 +44,7 @@ function stackView({ stack, entry, failure }: StackBackup): ClusterBackupView["s
   const { data = [], largeFolders = [], warnings = [] } = entry ?? {};
   const leftOut = largeFolders.map(
     ({ name, node, diskBytes }) =>
-      `${name} on ${node}, ${formatBytes(diskBytes)}, is left out: ${LEFT_OUT.large.reason}. Add it with davit backup --include ${name}`,
+      `${name} on ${node}, ${formatBytes(diskBytes)}, is left out: ${LEFT_OUT.large.reason}. Add it with \`davit backup --include ${name}\``,
   );
   return {
     stack,

@@ -389,7 +389,7 @@ function cancelDeletionHint(state: State, data: string, nodeId: NodeId): string 
   const volume = state.volume.get(pinOfCurrentData(state, data, nodeId)?.id ?? "");
   return volume === undefined
     ? ""
-    : `. To keep it, run davit volume use ${volume.name} --node ${nodeName(state, nodeId)} first`;
+    : `. To keep it, run \`davit volume use ${volume.name} --node ${nodeName(state, nodeId)}\` first`;
 }
 
 function mayHaveUnknownServices(state: State, { id, isUnclaimed }: Volume): boolean {

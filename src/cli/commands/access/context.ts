@@ -45,7 +45,8 @@ const contextAdd = buildCommand<AddFlags, [string, string], CliContext>({
     const contexts = [...saved.contexts.filter((other) => other !== previous), { ...previous, ...added }];
     writeContexts(this.env, { ...saved, contexts });
     printResult(this, `added the context ${describeCluster(added)}`);
-    if (saved.current !== name) printInfo(this, `choose it with davit context use ${name}, or with --context ${name}`);
+    if (saved.current !== name)
+      printInfo(this, `choose it with \`davit context use ${name}\`, or with --context ${name}`);
   },
 });
 
@@ -65,7 +66,7 @@ function checkNewContext({ env }: CliContext, added: SavedContext): void {
       "already_exists",
       `cannot add the context ${name}: it already exists and points to ${existing.host}`,
       {
-        hint: `use another name, or remove it first: davit context rm ${name}`,
+        hint: `use another name, or remove it first: \`davit context rm ${name}\``,
       },
     );
 }
@@ -78,7 +79,7 @@ async function readToken(context: CliContext, host: string): Promise<string> {
   const token = (await context.readStdin()).trim();
   if (/^\S+$/.test(token)) return token;
   throw new DavitError("invalid_input", "cannot read a token: standard input is empty or has several words", {
-    hint: 'write: echo "$TOKEN" | davit context add NAME ADDRESS --token-stdin',
+    hint: 'write: `echo "$TOKEN" | davit context add NAME ADDRESS --token-stdin`',
   });
 }
 
@@ -87,7 +88,7 @@ async function checkConnection(context: CliContext, { name, host, token }: Saved
   const addresses = parseHosts(host, env);
   if (addresses.some(needsToken) && token === undefined && !env["DAVIT_TOKEN"])
     throw new DavitError("unauthenticated", `cannot add the context ${name}: ${host} needs a token`, {
-      hint: "pass one with --token-stdin. An admin creates it with davit token create",
+      hint: "pass one with --token-stdin. An admin creates it with `davit token create`",
     });
   printInfo(context, `connecting to ${host}`);
   try {
@@ -107,7 +108,7 @@ const contextUse = buildCommand<Record<never, never>, [string], CliContext>({
   parameters: {
     positional: singleRefArgument(
       "NAME",
-      `name of a context; ${DEFAULT_CONTEXT} is the cluster of davit init, or else the coordinator on this machine`,
+      `name of a context; ${DEFAULT_CONTEXT} is the cluster of \`davit init\`, or else the coordinator on this machine`,
       contextNames,
     ),
     flags: {},
@@ -153,7 +154,7 @@ const contextRm = buildCommand<Record<never, never>, string[], CliContext>({
     const unknown = names.find((name) => !saved.contexts.some((context) => context.name === name));
     if (unknown !== undefined)
       throw new DavitError("not_found", `cannot remove the context '${unknown}': no saved context has that name`, {
-        hint: "list the contexts: davit context ls",
+        hint: "list the contexts: `davit context ls`",
       });
     const contexts = saved.contexts.filter(({ name }) => !names.includes(name));
     const wasCurrent = names.includes(saved.current ?? DEFAULT_CONTEXT);

@@ -40,7 +40,7 @@ const grantRm = buildCommand<Record<never, never>, string[], CliContext>({
 function requireGrants(grants: readonly string[]): readonly string[] {
   if (grants.length > 0) return grants;
   throw new DavitError("invalid_input", "cannot change grants: name a stack and at least one grant", {
-    hint: "for example: davit grant add shop host=shop.example.com",
+    hint: "for example: `davit grant add shop host=shop.example.com`",
   });
 }
 
@@ -64,7 +64,7 @@ const grantLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     const views = await client("GET /v1/grants");
     if (json) return printJson(this, views);
     const rows = views.flatMap(({ stack, grants }) => grants.map((grant) => [stack, grant]));
-    const empty = "there are no grants; an admin adds one with davit grant add STACK GRANT";
+    const empty = "there are no grants; an admin adds one with `davit grant add STACK GRANT`";
     printResult(this, rows.length === 0 ? empty : renderTable(["STACK", "GRANT"], rows, tableWidth(this)));
     warnOfMissingGrants(this, views);
   },
@@ -74,7 +74,7 @@ export function warnOfMissingGrants(context: CliContext, views: readonly StackGr
   for (const { stack, missing } of views.filter((view) => view.missing.length > 0))
     printInfo(
       context,
-      `warning: ${stack} runs with settings that are not granted, so a confined token cannot deploy it with them, or open its containers. To allow them: davit grant add ${stack} ${renderGrants(missing)}`,
+      `warning: ${stack} runs with settings that are not granted, so a confined token cannot deploy it with them, or open its containers. To allow them: \`davit grant add ${stack} ${renderGrants(missing)}\``,
     );
 }
 

@@ -57,7 +57,7 @@ const registryLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     const registries = await client("GET /v1/registries");
     if (json) return printJson(this, registries);
     if (registries.length === 0)
-      return printResult(this, "there are no logins yet; add one with davit registry login HOST");
+      return printResult(this, "there are no logins yet; add one with `davit registry login HOST`");
     const rows = registries.map((registry) => [registry.host, registry.username]);
     printResult(this, renderTable(["HOST", "USERNAME"], rows, tableWidth(this)));
   },

@@ -102,7 +102,7 @@ const secretLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     if (secrets.length === 0)
       return printResult(
         this,
-        "there are no secrets yet; declare one in a Compose file, or see davit secret create --help",
+        "there are no secrets yet; declare one in a Compose file, or see `davit secret create --help`",
       );
     const rows = secrets.map(({ name, stack, updatedAt, services, isRetained }) => [
       name,

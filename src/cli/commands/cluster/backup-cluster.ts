@@ -34,7 +34,7 @@ export async function backUpCluster(context: CliContext, flags: ClusterBackupFla
     throw new DavitError("invalid_input", "--off ends the backups, so it takes no other setting");
   if (flags.force && flags.to === undefined && changesSetting(flags))
     throw new DavitError("invalid_input", "a change of the setting makes no backup, so it takes no --force", {
-      hint: "run davit backup --force afterwards",
+      hint: "run `davit backup --force` afterwards",
     });
   const client = await context.client();
   const before = await client("GET /v1/cluster-backup");
@@ -44,7 +44,7 @@ export async function backUpCluster(context: CliContext, flags: ClusterBackupFla
       ? printJson(context, ended)
       : printResult(
           context,
-          `the cluster is no longer backed up. ${ended.repository} keeps the backups that it has, and davit sees them again after davit backup --to`,
+          `the cluster is no longer backed up. ${ended.repository} keeps the backups that it has, and davit sees them again after \`davit backup --to\``,
         );
   }
   if (changesSetting(flags)) {
@@ -52,7 +52,7 @@ export async function backUpCluster(context: CliContext, flags: ClusterBackupFla
     if (flags.to === undefined)
       return flags.json
         ? printJson(context, view)
-        : printResult(context, "This applies from the next backup on. To make one now, run davit backup");
+        : printResult(context, "This applies from the next backup on. To make one now, run `davit backup`");
   }
   await runNow(context, flags);
 }
@@ -117,7 +117,7 @@ async function runNow(context: CliContext, { to, keyFile, force, json }: Cluster
   const progress = new ProgressLine(context);
   const view = await waitForOperation(context, {
     operation: "the backup",
-    progressCommand: "davit status",
+    progressCommand: "`davit status`",
     read: async () => {
       const current = await client("GET /v1/cluster-backup");
       progress.show(current.run && describeStep(current.run));
@@ -136,7 +136,7 @@ async function runNow(context: CliContext, { to, keyFile, force, json }: Cluster
   if (to !== undefined && !json)
     printResult(
       context,
-      `Keep the recovery key (davit recovery-key) and the repository's login outside of the cluster. With them, this rebuilds everything on new hosts: davit init --from ${quoteWord(to)}${keyFile === undefined ? "" : ` --key-file ${quoteWord(keyFile)}`} HOST...`,
+      `Keep the recovery key (\`davit recovery-key\`) and the repository's login outside of the cluster. With them, this rebuilds everything on new hosts: \`davit init --from ${quoteWord(to)}${keyFile === undefined ? "" : ` --key-file ${quoteWord(keyFile)}`} HOST...\``,
     );
 }
 
@@ -154,7 +154,7 @@ function describeStep({
 
 /** Throws unless the run has saved every stack. */
 function printOutcome(context: CliContext, { repository, lastRun, stacks }: ClusterBackupView, json: boolean): void {
-  const hint = "remove the cause, and run davit backup again";
+  const hint = "remove the cause, and run `davit backup` again";
   if (lastRun?.failure !== undefined)
     throw new DavitError("unavailable", `the cluster is not backed up: ${lastRun.failure}`, { hint });
   const saved = stacks.filter(({ failure, data }) => failure === undefined && data.length > 0);

@@ -54,14 +54,14 @@ export async function unpackBackup(
 async function readFiles(archive: ByteStream, maxBytes: number): Promise<ReadonlyMap<string, Buffer>> {
   const tooLarge = (): DavitError =>
     new DavitError("too_large", `cannot read the backup: it unpacks to more than ${formatBytes(maxBytes)}`, {
-      hint: "if this is the right file and the machine has enough memory, raise the limit: davit restore --max-size SIZE",
+      hint: "if this is the right file and the machine has enough memory, raise the limit: `davit restore --max-size SIZE`",
     });
   const files = new Map<string, Buffer>();
   let [count, totalBytes] = [0, 0];
   for await (const entry of tarEntries(limited(decompressed(archive), maxBytes, tooLarge))) {
     if (++count > MAX_ENTRIES)
       throw new DavitError("invalid_input", `cannot read the backup: it has more than ${MAX_ENTRIES} files`, {
-        hint: "name a file that davit backup wrote",
+        hint: "name a file that `davit backup` wrote",
       });
     totalBytes += entry.sizeBytes;
     if (totalBytes > maxBytes) throw tooLarge();

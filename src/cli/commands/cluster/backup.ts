@@ -71,7 +71,7 @@ async function runBackup(this: CliContext, flags: ClusterBackupFlags, file?: str
   else printResult(this, `wrote ${file}: ${describeBackup(manifest, bytes.length)}`);
   printInfo(
     this,
-    `note: the file ${file} has the keys to the cluster, and none of its data. To back up the data, run davit backup without a file`,
+    `note: the file ${file} has the keys to the cluster, and none of its data. To back up the data, run \`davit backup\` without a file`,
   );
 }
 
@@ -79,7 +79,7 @@ async function runBackup(this: CliContext, flags: ClusterBackupFlags, file?: str
 function fileNameDangers(file: string): readonly Danger[] {
   if (/[./]/.test(file)) return [];
   const message = `this would write the keys to the cluster into a file named ${file}, and back up no data`;
-  const hint = `to back up the data, run davit backup without an argument. To write that file, name it ./${file}`;
+  const hint = `to back up the data, run \`davit backup\` without an argument. To write that file, name it ./${file}`;
   return [{ kind: "keys_instead_of_data", subject: file, message, hint }];
 }
 

@@ -35,7 +35,7 @@ export const up = buildCommand<Record<never, never>, [], CliContext>({
   parameters: {},
   func() {
     throw new DavitError("invalid_input", "up must be the first argument", {
-      hint: "write davit up, then its options. To start a Compose file, use davit deploy",
+      hint: "write `davit up`, then its options. To start a Compose file, use `davit deploy`",
     });
   },
 });
@@ -152,7 +152,7 @@ function renderEvent(event: EventView): string {
 function logsHint({ type, subject, data = {} }: EventView): string {
   const { service, attempt } = data;
   if (type !== "task.failed" || service === undefined || attempt === undefined) return "";
-  return `; its last lines: davit service logs ${service} --task ${subject.id.slice(0, 12)} --attempt ${attempt} --tail 50`;
+  return `; its last lines: \`davit service logs ${service} --task ${subject.id.slice(0, 12)} --attempt ${attempt} --tail 50\``;
 }
 
 /**
@@ -169,7 +169,7 @@ function parseEventStart(this: CliContext, text: string): string {
   if (!Number.isNaN(atMs)) return new Date(atMs).toISOString();
   throw new DavitError(
     "invalid_input",
-    `'${text}' is not a duration, a time or an event number: write 12h, 2026-01-31T12:00:00Z, or a number from the first column of davit events`,
+    `'${text}' is not a duration, a time or an event number: write 12h, 2026-01-31T12:00:00Z, or a number from the first column of \`davit events\``,
   );
 }
 

@@ -28,6 +28,6 @@ export async function dismissRebuild(
   if (endsRehearsal) printResult(context, "the rehearsal has ended: backups, certificates and notifications are on");
   else if (isRehearsal === true) printResult(context, "this is still a rehearsal");
   else if (itemsToGiveUp(items.filter((item) => !givenUp.includes(item))).length > 0)
-    printResult(context, "the rebuild still waits for more: see davit status");
+    printResult(context, "the rebuild still waits for more: see `davit status`");
   else printResult(context, "the rebuild has ended");
 }

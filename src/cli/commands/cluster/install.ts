@@ -75,14 +75,14 @@ async function installUnit(this: CliContext, installFlags: InstallFlags): Promis
     systemctl("restart", UNIT_NAME);
     const { problem } = (await waitUntilReady(this, dataDir, true)) ?? {};
     if (problem !== undefined)
-      printInfo(this, `warning: there is no primary: ${problem.message}. See davit standby ls`);
+      printInfo(this, `warning: there is no primary: ${problem.message}. See \`davit standby ls\``);
   } catch (error) {
     if (binary === DEBIAN_BINARY_PATH && previousUnit !== "") restorePreviousUnit(this, previousUnit);
     throw error;
   }
   if (binary === DEBIAN_BINARY_PATH) removeInstalledBinaries(this, previousUnit);
-  printResult(this, "the coordinator is running and starts at boot; its log: journalctl -u davit");
-  printResult(this, `its socket in ${dataDir} belongs to root, so use sudo: sudo davit node add user@host`);
+  printResult(this, "the coordinator is running and starts at boot; its log: `journalctl -u davit`");
+  printResult(this, `its socket in ${dataDir} belongs to root, so use sudo: \`sudo davit node add user@host\``);
   const socketPath = dataDir === INSTALLED_DATA_DIR ? "" : socket;
   printResult(this, `from another machine, set DAVIT_HOST=ssh://root@HOST${socketPath}`);
   if (!isNewCluster) return;
@@ -103,13 +103,13 @@ function restorePreviousUnit(context: CliContext, unit: string): void {
 
 function checkPrerequisites(): void {
   if (process.getuid?.() !== 0)
-    throw new DavitError("forbidden", "davit install needs root", { hint: "run sudo davit install" });
+    throw new DavitError("forbidden", "`davit install` needs root", { hint: "run `sudo davit install`" });
   if (!existsSync("/run/systemd/system"))
     throw new DavitError(
       "not_supported",
       "cannot install the coordinator as a service: this machine does not run systemd",
       {
-        hint: "let your own service manager run: davit up --data-dir DIR",
+        hint: "let your own service manager run: `davit up --data-dir DIR`",
       },
     );
   checkIsBuiltBinary("install");

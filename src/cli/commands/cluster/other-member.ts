@@ -16,6 +16,6 @@ export function throwIfOtherMemberRuns(view: StandbyView | undefined): void {
   throw new DavitError(
     "conflict",
     "cannot restore: this machine is one of a primary and a standby, and the other one would go on as a second coordinator",
-    { hint: "on the primary, run davit standby rm NODE, then restore there. davit standby ls shows the roles" },
+    { hint: "on the primary, run `davit standby rm NODE`, then restore there. `davit standby ls` shows the roles" },
   );
 }

@@ -73,15 +73,18 @@ export const restore = buildCommand<Flags, [string?], CliContext>({
         "USER@NODE",
         "restore the newest state backup on this node, instead of a file; needs the recovery key",
       ),
-      dataDir: stringFlag("DIR", "data directory (default: the service's directory, or else the default of davit up)"),
+      dataDir: stringFlag(
+        "DIR",
+        "data directory (default: the service's directory, or else the default of `davit up`)",
+      ),
       maxSize: parsedFlag("SIZE", parseSize, "refuse a backup that unpacks to more than this (default: 1GB)"),
       force: booleanFlag("replace newer data, and take over the nodes from a running coordinator"),
       yes: YES_FLAG,
       dismiss: booleanFlag(
-        "restore nothing: end the warnings that davit status shows since the last restore, or end a rehearsal",
+        "restore nothing: end the warnings that `davit status` shows since the last restore, or end a rehearsal",
       ),
       isForUp: { kind: "boolean", brief: "run as part of davit up --restore-from", default: false, hidden: true },
-      rebuild: { ...stringFlag("STEP", "run as part of davit init --from"), hidden: true },
+      rebuild: { ...stringFlag("STEP", "run as part of `davit init --from`"), hidden: true },
     },
     aliases: { y: "yes" },
   },
@@ -120,7 +123,7 @@ async function runRestore(this: CliContext, flags: Flags, file?: string): Promis
     if (wasActive || isRestored) startService();
   }
   await waitUntilReady(this, dataDir);
-  printResult(this, "the coordinator is running with this state; davit status shows what it lacks");
+  printResult(this, "the coordinator is running with this state; `davit status` shows what it lacks");
 }
 
 /** Standard input has the recovery key. */
@@ -153,7 +156,7 @@ async function dismissWarnings(
       "invalid_input",
       "--dismiss restores nothing, so it takes no file, --from, --data-dir or --force",
       {
-        hint: "restore first, read davit status, then run davit restore --dismiss",
+        hint: "restore first, read `davit status`, then run `davit restore --dismiss`",
       },
     );
   const client = await context.client();
@@ -273,7 +276,7 @@ function restoreServiceOptions(
   if (Object.keys(skippedFlags).length > 0)
     printInfo(
       context,
-      `skipped these options of the old machine, because they are not valid on this one: ${flagsToArgs(skippedFlags).join(" ")}. Set others with davit install`,
+      `skipped these options of the old machine, because they are not valid on this one: ${flagsToArgs(skippedFlags).join(" ")}. Set others with \`davit install\``,
     );
 }
 

@@ -17,7 +17,7 @@ export function openBrowser(context: CliContext, link: string): (() => void) | u
   if (program === undefined) {
     printInfo(
       context,
-      `there is no desktop here. To open the link on another machine, first run there: ssh -L ${port}:127.0.0.1:${port} THIS_HOST`,
+      `there is no desktop here. To open the link on another machine, first run there: \`ssh -L ${port}:127.0.0.1:${port} THIS_HOST\``,
     );
     return undefined;
   }

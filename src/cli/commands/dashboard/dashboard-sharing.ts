@@ -16,8 +16,8 @@ import { singleRefArgument } from "../../base/refs.ts";
 import { describeRole, parseLifetimeSeconds, warnOfUnconfinedDeployer } from "../../operations/access/token-options.ts";
 import { renderTable, tableWidth } from "../../render/table.ts";
 
-const STATUS_COMMAND = "davit dashboard status";
-const ENABLE_HINT = "run davit dashboard enable HOST, with a host name that points to the nodes";
+const STATUS_COMMAND = "`davit dashboard status`";
+const ENABLE_HINT = "run `davit dashboard enable HOST`, with a host name that points to the nodes";
 
 type EnableFlags = { readonly tls?: "auto" | "internal"; readonly certificate?: string; readonly timeout: number };
 
@@ -36,7 +36,7 @@ const dashboardEnable = buildCommand<EnableFlags, [string], CliContext>({
         optional: true,
         brief: "source of the certificate, as for routes (default: auto)",
       },
-      certificate: stringFlag("NAME", "use this certificate from davit certificate add"),
+      certificate: stringFlag("NAME", "use this certificate from `davit certificate add`"),
       timeout: { kind: "parsed", parse: parseDuration, brief: "how long to wait", default: "2m", placeholder: "TIME" },
     },
   },
@@ -67,11 +67,11 @@ function reportEnabled(context: CliContext, host: string, view: DashboardView): 
   const prefix = `the dashboard is enabled, but https://${host} does not work yet`;
   if (hasCertificateFailed(view))
     throw new DavitError("unavailable", `${prefix}: it has no certificate: ${view.certificateError ?? ""}`, {
-      hint: `point ${host} to the nodes and open port 80, then run davit certificate renew ${host}. Or use --tls internal`,
+      hint: `point ${host} to the nodes and open port 80, then run \`davit certificate renew ${host}\`. Or use --tls internal`,
     });
   if (view.nodes.length === 0)
     throw new DavitError("unavailable", `${prefix}: the cluster has no node`, {
-      hint: "add one: davit node add USER@HOST",
+      hint: "add one: `davit node add USER@HOST`",
     });
   const nonServingNodes = view.nodes.filter(({ state }) => state !== "serving");
   if (nonServingNodes.length === view.nodes.length)
@@ -83,8 +83,11 @@ function reportEnabled(context: CliContext, host: string, view: DashboardView): 
     printInfo(context, `warning: ${name} does not serve it: ${reason}`);
   printResult(context, `the dashboard is at https://${host}`);
   if (view.certificateSource === "internal")
-    printInfo(context, "browsers must trust the cluster's own CA, which davit certificate authority prints");
-  printInfo(context, `point ${host} to the nodes, then invite a colleague: davit dashboard invite NAME --role viewer`);
+    printInfo(context, "browsers must trust the cluster's own CA, which `davit certificate authority` prints");
+  printInfo(
+    context,
+    `point ${host} to the nodes, then invite a colleague: \`davit dashboard invite NAME --role viewer\``,
+  );
 }
 
 const dashboardDisable = buildCommand<Record<never, never>, [], CliContext>({
@@ -193,7 +196,7 @@ async function findOrCreateToken(
       "already_exists",
       `cannot invite '${name}': there is already a token ${describeToken(token)}`,
       {
-        hint: `leave out --role, --stack and --expires to use it, or revoke it first: davit token revoke '${name}'`,
+        hint: `leave out --role, --stack and --expires to use it, or revoke it first: \`davit token revoke '${name}'\``,
       },
     );
   }

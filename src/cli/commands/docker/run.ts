@@ -61,7 +61,7 @@ function refuseConnectionFlags(argv: readonly string[]): void {
   for (let index = 0; argv[index]?.startsWith("-") === true; index += FLAGS_WITH_VALUE.has(argv[index] ?? "") ? 2 : 1)
     if (CONNECTION_FLAG.test(argv[index] ?? ""))
       throw new DavitError("invalid_input", `cannot pass ${argv[index]} to docker: davit chooses the server`, {
-        hint: "to choose a cluster, write davit's flag first: davit --context NAME docker service ls",
+        hint: "to choose a cluster, write davit's flag first: `davit --context NAME docker service ls`",
       });
 }
 

@@ -137,7 +137,7 @@ async function printAddresses(context: CliContext, name: string, { publish }: Fu
     if (certificate !== "valid")
       printInfo(
         context,
-        `the certificate for ${host} is not there yet${certificateError === undefined ? "" : ` (${certificateError})`}. The host name must resolve to a node; see davit certificate ls`,
+        `the certificate for ${host} is not there yet${certificateError === undefined ? "" : ` (${certificateError})`}. The host name must resolve to a node; see \`davit certificate ls\``,
       );
   }
   if (publish !== undefined) printResult(context, `HTTP on port ${publish} of every node`);
@@ -190,7 +190,7 @@ const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
     if (functions.length === 0)
       return printResult(
         this,
-        "there are no functions yet; create one with davit function deploy hello.ts --host hello.example.org",
+        "there are no functions yet; create one with `davit function deploy hello.ts --host hello.example.org`",
       );
     const rows = functions.map(({ name, service, job, urls }) => [
       name,

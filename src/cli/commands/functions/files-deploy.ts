@@ -64,7 +64,7 @@ export async function checkKeepsData(
   const deployed = await findDeployedContainer(context, name);
   if (deployed !== undefined && functionHas(deployed, "data") && flags.data !== true)
     throw new DavitError("conflict", `cannot deploy ${name}: without --data it would no longer see its data`, {
-      details: [{ message: `to do without the data, first run davit function rm ${name}; the volume stays` }],
+      details: [{ message: `to do without the data, first run \`davit function rm ${name}\`; the volume stays` }],
       hint,
     });
 }

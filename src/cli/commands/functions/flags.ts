@@ -39,7 +39,7 @@ export const FUNCTION_FLAGS = {
   keepEnv: repeatableFlag("NAME", "keep the value that this environment variable had last in the deployed function"),
   secret: repeatableFlag(
     "NAME=SECRET",
-    "set an environment variable to the value of a secret (see davit secret create)",
+    "set an environment variable to the value of a secret (see `davit secret create`)",
   ),
   network: repeatableFlag(
     "NAME",
@@ -151,7 +151,7 @@ export function generateComposeFile(name: string, path: string, flags: FunctionF
 function parseRoute(text: string): object {
   if (/^[./]|:\/\//.test(text))
     throw new DavitError("invalid_input", `--host '${text}' is not a host name, such as hello.example.org`, {
-      hint: "to choose the coordinator, set DAVIT_HOST or write davit --host ADDRESS function deploy …",
+      hint: "to choose the coordinator, set DAVIT_HOST or write `davit --host ADDRESS function deploy …`",
     });
   const [host, ...path] = text.split("/");
   return { host, path: `/${path.join("/")}` };

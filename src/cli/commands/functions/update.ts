@@ -81,7 +81,7 @@ function describeLosses(
   const update = { deployed, next, given: flags, path, root, cwd, cluster: cluster.current };
   return {
     losses: findLosses(deployed, stack, flags),
-    hint: `flags replace all settings. To keep the other flags, run: ${sanitize(completeCommand(update))}`,
+    hint: `flags replace all settings. To keep the other flags, run: \`${sanitize(completeCommand(update))}\``,
   };
 }
 

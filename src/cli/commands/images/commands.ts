@@ -48,7 +48,7 @@ const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
     if (images.length === 0)
       return printResult(
         this,
-        "there are no stored images to show; send one with davit image push or davit deploy --build",
+        "there are no stored images to show; send one with `davit image push` or `davit deploy --build`",
       );
     const rows = images.map((image) => [
       shortReference(image.reference),
@@ -118,7 +118,7 @@ const outdated = buildCommand<{ readonly stack?: string; readonly json: boolean 
     if (rows.length === 0)
       return printResult(this, `no newer image was found; services checked: ${checks.length - failedChecks.length}`);
     printResult(this, renderTable(["SERVICE", "IMAGE", "RUNNING", "LATEST"], rows, tableWidth(this)));
-    printInfo(this, "to update them, run davit deploy --pull in the folder of their stack");
+    printInfo(this, "to update them, run `davit deploy --pull` in the folder of their stack");
   },
 });
 

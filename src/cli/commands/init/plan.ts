@@ -140,19 +140,19 @@ function checkCoordinator(host: Host, plan: Plan, { version }: InitRequest): rea
     return host.hasCoordinator && plan.joining.includes(host)
       ? problem(
           "it has a coordinator that does not answer",
-          `run sudo systemctl start davit there. If it runs, see davit --host ${url} standby ls`,
+          `run \`sudo systemctl start davit\` there. If it runs, see \`davit --host ${url} standby ls\``,
         )
       : [];
   if (cluster.clusterId !== plan.cluster?.clusterId)
     return problem(
       `it has the coordinator of another cluster than ${plan.primary.target}`,
-      `leave it out. To use that cluster too: davit init --name other ${target}`,
+      `leave it out. To use that cluster too: \`davit init --name other ${target}\``,
     );
   if (cluster.version === version) return [];
   return problem(
     `its cluster runs davit ${cluster.version}, but this is ${version}`,
     Bun.semver.order(cluster.version, version) < 0
-      ? `upgrade it first: davit --host ${url} upgrade`
+      ? `upgrade it first: \`davit --host ${url} upgrade\``
       : `install davit ${cluster.version} on this machine`,
   );
 }
@@ -179,7 +179,7 @@ function checkOptions(host: Host, { hosts, primary, cluster }: Plan, request: In
         `its coordinator was installed without ${flag} ${value}`,
         STORED_OPTIONS.includes(flag)
           ? "leave out this option: it cannot be changed later"
-          : `leave out this option, or first run on that host: sudo davit install ${flag} ${value}`,
+          : `leave out this option, or first run on that host: \`sudo davit install ${flag} ${value}\``,
       ),
     );
 }
@@ -195,7 +195,7 @@ function checkName(host: Host, { hosts, cluster, primary, joining, addresses }: 
   if (old === undefined || !joining.includes(host)) return [];
   return problem(
     `the cluster has another host with this name or address: node ${old.name} (${old.address})`,
-    `if this host replaces it: davit --host ${primary.url} node add --name ${old.name} ${host.target}`,
+    `if this host replaces it: \`davit --host ${primary.url} node add --name ${old.name} ${host.target}\``,
   );
 }
 

@@ -88,11 +88,11 @@ async function runStep(
 function unreadableError(repository: string, target: string, reason: string): DavitError {
   if (isWrongPassword(reason))
     return new DavitError("invalid_input", `this recovery key does not open the backups in ${repository}`, {
-      hint: "use the key that davit recovery-key printed in the cluster that made them",
+      hint: "use the key that `davit recovery-key` printed in the cluster that made them",
     });
   if (isRepositoryMissing(reason))
     return new DavitError("not_found", `${repository} has no backup of a whole cluster`, {
-      hint: `name the place that davit backup --to was given: it has a folder ${CLUSTER_FOLDER}. For the backups of single volumes, see davit help volume-backups`,
+      hint: `name the place that \`davit backup --to\` was given: it has a folder ${CLUSTER_FOLDER}. For the backups of single volumes, see \`davit help volume-backups\``,
     });
   return accessError(repository, target, reason);
 }

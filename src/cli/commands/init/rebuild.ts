@@ -123,7 +123,7 @@ export async function restoreData(
   printInfo(context, "restoring the data …");
   await waitForOperation(context, {
     operation: "the rebuild",
-    progressCommand: "davit status",
+    progressCommand: "`davit status`",
     read: async () => {
       const view = await client("GET /v1/rebuild");
       const totalBytes = view.items.reduce((sum, { bytes }) => sum + bytes, 0);
@@ -151,7 +151,7 @@ export async function finishRebuild(
   if (isRehearsal)
     printResult(
       context,
-      `This is a rehearsal, so it makes no backups, orders no certificates and sends no notifications. The stacks are stopped, because they hold real secrets, and could send mail. To start one: davit --context ${contextName} start -p STACK`,
+      `This is a rehearsal, so it makes no backups, orders no certificates and sends no notifications. The stacks are stopped, because they hold real secrets, and could send mail. To start one: \`davit --context ${contextName} start -p STACK\``,
     );
   const missing = items.filter(({ state }) => state !== "restored");
   const waits = ({ name, stack = name }: { readonly name: string; readonly stack?: string }): boolean =>
@@ -179,7 +179,7 @@ export async function finishRebuild(
         const { reason, remedy } = explainItem(item);
         return { where: describeItem(item), message: reason, hint: remedy };
       }),
-      hint: "davit status shows what is still missing",
+      hint: "`davit status` shows what is still missing",
       cause: failure,
     });
   if (failure !== undefined) throw failure;

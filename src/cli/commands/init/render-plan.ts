@@ -32,7 +32,7 @@ export function renderPlan(plan: Plan, width?: number): string {
   if (keys.length > 0)
     lines.push(
       `These host keys are new, and are added to ${[...new Set(keys.map(({ file }) => file))].join(" and ")}.`,
-      "To check one, run this on its host: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub",
+      "To check one, run this on its host: `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub`",
       renderTable(
         ["HOST", "KEY TYPE", "FINGERPRINT"],
         keys.map(({ host, type, fingerprint }) => [host, type, fingerprint]),

@@ -107,7 +107,7 @@ export async function initCluster(context: CliContext, flags: InitFlags, targets
   } finally {
     // The hints of errors name commands too, which must reach this cluster.
     if ((readContexts(env).current ?? DEFAULT_CONTEXT) !== name)
-      printInfo(context, `commands still use another cluster. To choose this one: davit context use ${name}`);
+      printInfo(context, `commands still use another cluster. To choose this one: \`davit context use ${name}\``);
     warnIfEnvOverridesContext(context);
   }
 }
@@ -132,8 +132,8 @@ async function setUpCoordinator(
 /** Returns the options for the coordinator. */
 function checkFlags(context: CliContext, flags: InitFlags): UpFlags {
   if (context.cluster.isChosenByFlag)
-    throw new DavitError("invalid_input", "davit init takes neither --host nor --context", {
-      hint: "write davit init --name CONTEXT USER@HOST",
+    throw new DavitError("invalid_input", "`davit init` takes neither --host nor --context", {
+      hint: "write `davit init --name CONTEXT USER@HOST`",
     });
   if (flags.name !== undefined && flags.name !== DEFAULT_CONTEXT) checkContextName(flags.name);
   checkIsBuiltBinary("init");
@@ -219,7 +219,7 @@ async function printSummary(
   const client = await context.client();
   const recovery = context.terminal.isTty.stdout
     ? describeRecoveryKey((await client("GET /v1/recovery")).key)
-    : "Print the recovery key with davit recovery-key, and keep it outside of the cluster.";
+    : "Print the recovery key with `davit recovery-key`, and keep it outside of the cluster.";
   if (rebuild === undefined) printResult(context, `\n${recovery}\n`);
   const nodes = await client("GET /v1/nodes");
   const serving = hosts.filter((host) => {
@@ -232,6 +232,6 @@ async function printSummary(
     printResult(context, `Point your DNS names to these hosts: ${serving.map(({ login }) => login.host).join(", ")}`);
   if (rebuild !== undefined)
     return printResult(context, "The cluster is rebuilt, and its backups go on. Its recovery key is the same.");
-  printResult(context, "To back up everything every night, run davit backup --to REPOSITORY");
-  printResult(context, "The cluster is ready. In a folder with a Compose file, run davit deploy");
+  printResult(context, "To back up everything every night, run `davit backup --to REPOSITORY`");
+  printResult(context, "The cluster is ready. In a folder with a Compose file, run `davit deploy`");
 }

@@ -76,7 +76,7 @@ export function installCoordinator(
       const { exitCode, stderr } = await shell.exec(argv, { root: true, timeoutMs: INSTALL_TIMEOUT_MS });
       if (exitCode === 0) return { value: undefined, message: "it is running and starts at boot" };
       throw new DavitError("bootstrap_failed", `cannot install the coordinator on ${target}`, {
-        details: [{ message: stderr.trim() || `davit install ended with code ${exitCode}` }],
+        details: [{ message: stderr.trim() || `\`davit install\` ended with code ${exitCode}` }],
         hint: "solve the problem on that host, then run the same command again",
       });
     }),
@@ -103,7 +103,7 @@ export async function joinNodes(
   const client = await context.client();
   await waitForOperation(context, {
     operation: "the join",
-    progressCommand: "davit node ls",
+    progressCommand: "`davit node ls`",
     read: () => client("GET /v1/joins"),
     isDone: (joins) =>
       !joins.some((join) => hosts.some(({ target, login }) => hasAddress(join, addresses.get(target) ?? login))),
@@ -163,7 +163,7 @@ export async function checkMesh(context: CliContext, { hosts, cluster }: Plan): 
   const absent = nodes.find(({ presence }) => presence !== "ready");
   if (absent !== undefined)
     throw new DavitError("unavailable", `node ${absent.name} is ${absent.presence}: ${absent.message}`, {
-      hint: "davit status shows what to do",
+      hint: "`davit status` shows what to do",
     });
   if (nodes.length > 1) printInfo(context, "checking the network between the nodes …");
   const failed: PeerCheckView[] = [];

@@ -61,7 +61,7 @@ export function chooseContextName(
   throw new DavitError(
     "already_exists",
     `the context ${name} means another cluster: ${saved?.host ?? "the coordinator on this machine"}`,
-    { hint: "give the new one another name with --name NAME. To add hosts to the other one, use davit node add" },
+    { hint: "give the new one another name with --name NAME. To add hosts to the other one, use `davit node add`" },
   );
 }
 
@@ -110,7 +110,7 @@ export function missingCoordinatorWarning(
   if (missing === undefined || savedCount > 1) return undefined;
   const isClusterAddress = cluster?.nodes.some((node) => hasAddress(node, primary.login)) === true;
   const login = `${primary.login.user}@${isClusterAddress ? missing.address : "HOST"}`;
-  return `warning: this machine does not know the coordinator on ${missing.name}, so its commands fail while ${primary.target} is down\nhint: name that host too: davit init ${primary.target} ${login}`;
+  return `warning: this machine does not know the coordinator on ${missing.name}, so its commands fail while ${primary.target} is down\nhint: name that host too: \`davit init ${primary.target} ${login}\``;
 }
 
 /** Adds the addresses of these coordinators to the context. Makes it the current one if there is none. */

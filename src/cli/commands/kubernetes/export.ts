@@ -89,7 +89,7 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
   async func(flags) {
     if (!flags.kubernetes)
       throw new DavitError("invalid_input", "the format of the export is missing", {
-        hint: "run davit export --kubernetes",
+        hint: "run `davit export --kubernetes`",
       });
     const { stack, merged } = await readCompose(this, flags);
     const { exportStack: convertStack } = await import("#kubernetes/export.ts");
@@ -112,7 +112,7 @@ async function outputManifests(context: CliContext, flags: Flags, { manifests, n
         context,
         `warning: ${flags.output}/${name} comes from an earlier export and is no longer needed: delete it`,
       );
-    printResult(context, `wrote ${manifests.length} manifests. Next: kubectl apply -f ${flags.output}`);
+    printResult(context, `wrote ${manifests.length} manifests. Next: \`kubectl apply -f ${flags.output}\``);
   }
 }
 

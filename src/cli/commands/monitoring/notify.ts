@@ -64,7 +64,7 @@ const notifyAdd = buildCommand<AddFlags, [string, string?], CliContext>({
     const body = { kind, address, replace, ...(name === undefined ? {} : { name }) };
     const channel = await client("POST /v1/notification-channels", { body });
     if (json) return printJson(this, channel);
-    const summary = `saved channel ${channel.name}; try it with davit notify test ${channel.name}`;
+    const summary = `saved channel ${channel.name}; try it with \`davit notify test ${channel.name}\``;
     if (channel.signingSecret === undefined) return printResult(this, summary);
     printInfo(this, `${summary}\nthis key verifies its signatures; store it now, it is not shown again`);
     printResult(this, channel.signingSecret);
@@ -76,7 +76,7 @@ function parseKind(text: string): NotificationChannelKind {
   if (kind !== undefined) return kind;
   throw addChannelError(
     `the first argument must be one of ${KIND_LIST}`,
-    "for example: davit notify add ntfy https://ntfy.example.org/TOPIC",
+    "for example: `davit notify add ntfy https://ntfy.example.org/TOPIC`",
   );
 }
 
@@ -108,7 +108,7 @@ const notifyLs = buildCommand<JsonFlags, [], CliContext>({
     const channels = await client("GET /v1/notification-channels");
     if (json) return printJson(this, channels);
     if (channels.length === 0)
-      return printResult(this, "there are no channels yet; add one with davit notify add KIND ADDRESS");
+      return printResult(this, "there are no channels yet; add one with `davit notify add KIND ADDRESS`");
     const toRow = ({ name, kind, state, lastDeliveredAt, pending, error }: NotificationChannelView): string[] => [
       name,
       kind,
@@ -163,7 +163,7 @@ const notifyTest = buildCommand<Record<never, never>, string[], CliContext>({
     const names = refs.length > 0 ? refs : channels.map(({ name }) => name);
     if (names.length === 0)
       throw new DavitError("not_found", "cannot send a test message: there are no channels", {
-        hint: "add one with davit notify add KIND ADDRESS",
+        hint: "add one with `davit notify add KIND ADDRESS`",
       });
     const results = await Promise.all(
       names.map((name) => client("POST /v1/notification-channels/{name}/test", { name })),
@@ -172,7 +172,7 @@ const notifyTest = buildCommand<Record<never, never>, string[], CliContext>({
       printResult(this, `${channel}: ${error === undefined ? "delivered" : `failed: ${error}`}`);
     const failed = channels.filter(({ name }) => results.some(({ channel, ok }) => channel === name && !ok));
     for (const { name, kind } of failed)
-      printInfo(this, `to change the address of ${name}, run davit notify add ${kind} --name ${name} --replace`);
+      printInfo(this, `to change the address of ${name}, run \`davit notify add ${kind} --name ${name} --replace\``);
     if (results.some(({ ok }) => !ok)) this.process.exitCode = EXIT.failed;
   },
 });

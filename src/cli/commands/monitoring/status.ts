@@ -16,7 +16,7 @@ import { renderBackups, renderControllers, renderProblems } from "../../render/s
 import { tableWidth } from "../../render/table.ts";
 
 const NO_NODES_HINT =
-  "Add one with davit node add. If you expected nodes, you are connected to the wrong coordinator: check DAVIT_HOST and davit context ls, and stop any 'davit up' process that runs in addition to the installed service";
+  "Add one with `davit node add`. If you expected nodes, you are connected to the wrong coordinator: check DAVIT_HOST and `davit context ls`, and stop any `davit up` process that runs in addition to the installed service";
 
 export const status = buildCommand<{ readonly verbose: boolean; readonly json: boolean }, [], CliContext>({
   docs: {

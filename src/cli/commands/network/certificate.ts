@@ -82,7 +82,7 @@ const certificateRenew = buildCommand<Record<never, never>, [string], CliContext
   async func(_flags, name) {
     const client = await this.client();
     await client("POST /v1/certificates/{name}/renew", { name });
-    printResult(this, `renewing ${name}; davit certificate ls shows the result`);
+    printResult(this, `renewing ${name}; \`davit certificate ls\` shows the result`);
   },
 });
 

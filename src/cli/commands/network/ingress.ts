@@ -191,7 +191,7 @@ Let the balancer check /.davit/health on port 80.`,
       throw new DavitError(
         "unavailable",
         `the list is saved, but not yet applied on ${trust.laggingNodes.join(", ")}`,
-        { hint: "run davit node ls" },
+        { hint: "run `davit node ls`" },
       );
     if (json) return printJson(this, trust);
     if (trust.addresses.length === 0) return printResult(this, "the ingress trusts no load balancer");
@@ -213,7 +213,7 @@ function lostTrustDangers(before: TrustedProxies, after: TrustedProxies): readon
     ...(before.proxyProtocol || after.proxyProtocol ? ["--proxy-protocol"] : []),
   ];
   const message = `the ingress would no longer ${losses.join(", and no longer ")}`;
-  const hint = `the command replaces the list. To add to it, run davit ingress trust ${words.join(" ")}`;
+  const hint = `the command replaces the list. To add to it, run \`davit ingress trust ${words.join(" ")}\``;
   return [{ kind: "settings_dropped", subject: "ingress", message, hint }];
 }
 

@@ -50,7 +50,10 @@ function printIpv6(context: CliContext, view: Ipv6View, asJson: boolean): void {
   if (!view.enabled) return printResult(context, "IPv6 is off for the ingress and published ports");
   printResult(context, "IPv6 is on for the ingress and published ports, on hosts that have an IPv6 address");
   if (view.olderNodes.length > 0)
-    printInfo(context, `warning: the agent on ${view.olderNodes.join(", ")} is too old for IPv6: run davit upgrade`);
+    printInfo(
+      context,
+      `warning: the agent on ${view.olderNodes.join(", ")} is too old for IPv6: run \`davit upgrade\``,
+    );
 }
 
 export const IPV6_COMMANDS: Commands = { enable, disable, status };

@@ -83,11 +83,11 @@ export function selectPairs(
 ): readonly Pair[] {
   if (namedNodes.length === 0 && !shouldCheckAll)
     throw new DavitError("invalid_input", "no node is given", {
-      hint: "run davit node check --all, or name the nodes to check",
+      hint: "run `davit node check --all`, or name the nodes to check",
     });
   if (allNodes.length === 0)
     throw new DavitError("invalid_input", "cannot check the network: there are no nodes", {
-      hint: "add some with davit node add user@host",
+      hint: "add some with `davit node add user@host`",
     });
   const singleNode = namedNodes.length === 1 ? namedNodes[0] : undefined;
   const candidates = shouldCheckAll || singleNode !== undefined ? allNodes : namedNodes;
@@ -99,7 +99,7 @@ export function selectPairs(
   );
   if (selectedPairs.length === 0)
     throw new DavitError("invalid_input", "cannot check the network: there is only one node", {
-      hint: "add another one with davit node add user@host",
+      hint: "add another one with `davit node add user@host`",
     });
   return selectedPairs;
 }

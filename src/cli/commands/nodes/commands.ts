@@ -40,7 +40,7 @@ const nodeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     // A host gets its node record shortly before its join ends, so avoid listing it twice.
     const joiningHosts = joins.filter(({ address }) => !nodes.some((node) => node.address === address));
     if (nodes.length + joiningHosts.length === 0)
-      printResult(this, "there are no nodes yet; add one with davit node add user@host");
+      printResult(this, "there are no nodes yet; add one with `davit node add user@host`");
     else {
       const coordinator = await client("GET /v1/version");
       printResult(
@@ -65,7 +65,7 @@ const nodeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
 
 function renderInvitation({ name, site, expiresAt }: OpenInvitationView, nowMs: number): string {
   const remaining = formatDuration(Math.max(0, Date.parse(expiresAt) - nowMs));
-  return `${name} is invited to site ${site} for another ${remaining}; davit node invite ${name} --revoke ends that`;
+  return `${name} is invited to site ${site} for another ${remaining}; \`davit node invite ${name} --revoke\` ends that`;
 }
 
 /** Formats a notice about a removed node. Returns "" if its host has been cleaned up. */
@@ -74,7 +74,7 @@ export function renderRemovedNode({ name, address, state, message }: RemovedNode
   if (state === "cleaning")
     return `${name} (${address}) is removed; its host is cleaned up when it is reachable: until then old containers may run there${reason}`;
   if (state === "given_up")
-    return `${name} (${address}) is removed, but its host was not cleaned, and davit no longer tries${reason}. Add the host again, or run davit node rm ${name} to hide this notice`;
+    return `${name} (${address}) is removed, but its host was not cleaned, and davit no longer tries${reason}. Add the host again, or run \`davit node rm ${name}\` to hide this notice`;
   return "";
 }
 
@@ -127,7 +127,9 @@ function nodeRow(
 }
 
 function describeRemoval({ name, isBeingRemoved }: NodeView): string {
-  return isBeingRemoved === true ? `being removed (davit node activate ${name} cancels that while it has tasks)` : "";
+  return isBeingRemoved === true
+    ? `being removed (\`davit node activate ${name}\` cancels that while it has tasks)`
+    : "";
 }
 
 function describeEdgeUpgrade({ edge }: NodeView): string | undefined {
@@ -153,7 +155,7 @@ function describeVersionMismatch(node: NodeView, coordinator: Pick<VersionView, 
     agentVersion === coordinator.version
       ? [`${agentVersion} (protocol ${protocol})`, `${coordinator.version} (protocol ${coordinator.protocol})`]
       : [agentVersion, coordinator.version];
-  return `agent ${agentLabel}, coordinator ${coordinatorLabel}: run davit upgrade`;
+  return `agent ${agentLabel}, coordinator ${coordinatorLabel}: run \`davit upgrade\``;
 }
 
 /** Formats the STATE column. */
@@ -215,7 +217,7 @@ const nodePause = buildCommand<Record<never, never>, [string], CliContext>({
   parameters: { positional: NODE_REF, flags: {} },
   async func(_flags, ref) {
     const { name } = await setAvailability(this, ref, "pause");
-    printResult(this, `${name} keeps its tasks and gets no new ones; davit node activate ${name} undoes it`);
+    printResult(this, `${name} keeps its tasks and gets no new ones; \`davit node activate ${name}\` undoes it`);
   },
 });
 
@@ -249,7 +251,7 @@ const nodeConfirmDead = buildCommand<{ readonly yes: boolean }, [string], CliCon
     const client = await this.client();
     try {
       const node = await client("POST /v1/nodes/{ref}/confirm-dead", { ref });
-      printResult(this, `${node.name} is marked as dead; davit node activate ${node.name} undoes it`);
+      printResult(this, `${node.name} is marked as dead; \`davit node activate ${node.name}\` undoes it`);
       printInfo(this, "if its host is not off, its tasks now run twice, also those with on_lease_lost: stop");
     } catch (error) {
       if (!(error instanceof DavitError) || error.code !== "not_found") throw error;

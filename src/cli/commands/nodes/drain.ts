@@ -90,7 +90,7 @@ async function requireNoRemainingData(context: CliContext, node: NodeView): Prom
   const names = (await findVolumesOnlyOnNode(context, node)).map(({ name }) => name);
   if (names.length === 0) return;
   throw new DavitError("conflict", `the data of ${names.join(", ")} did not move, and is still only on ${node.name}`, {
-    hint: `do not retire the host yet. Remove the cause that is printed above, then run davit volume move ${names[0]} NODE`,
+    hint: `do not retire the host yet. Remove the cause that is printed above, then run \`davit volume move ${names[0]} NODE\``,
   });
 }
 
@@ -172,7 +172,7 @@ async function waitUntilDrained(
     describe: ({ remaining }) => renderRemainingTasks(node.name, remaining),
     timeoutMs,
     operation: "the drain",
-    progressCommand: `davit ps --node ${node.name}`,
+    progressCommand: `\`davit ps --node ${node.name}\``,
   });
   if (lastState === undefined) return false;
   const { remaining: remainingTasks, isDrained } = lastState;
@@ -181,7 +181,7 @@ async function waitUntilDrained(
       details: remainingTasks
         .filter((task) => task.reason !== "")
         .map((task) => ({ where: task.name, message: task.reason })),
-      hint: `the drain continues in the background: davit ps --node ${node.name} shows what is left; davit node activate ${node.name} ends it. A task stays until its replacement is healthy, unless you add --deadline`,
+      hint: `the drain continues in the background: \`davit ps --node ${node.name}\` shows what is left; \`davit node activate ${node.name}\` ends it. A task stays until its replacement is healthy, unless you add --deadline`,
     });
   reportUnschedulableTasks(
     context,
@@ -202,7 +202,7 @@ async function waitUntilDrained(
   if (remainingData.length > 0)
     printInfo(
       context,
-      `the data of ${remainingData.join(", ")} is still on ${node.name}. Before you retire the host, move the data: davit volume move ${remainingData[0]} NODE`,
+      `the data of ${remainingData.join(", ")} is still on ${node.name}. Before you retire the host, move the data: \`davit volume move ${remainingData[0]} NODE\``,
     );
   return true;
 }
@@ -214,7 +214,7 @@ async function requireDraining(context: CliContext, { id, name }: NodeView): Pro
   if (availability === "drain") return;
   const change = availability === "active" ? "activated" : "paused";
   throw new DavitError("conflict", `the drain has ended: ${name} was ${change} in the meantime`, {
-    hint: `to drain it after all, run davit node drain ${name} again`,
+    hint: `to drain it after all, run \`davit node drain ${name}\` again`,
   });
 }
 

@@ -45,7 +45,7 @@ export const nodeInvite = buildCommand<InviteFlags, [string], CliContext>({
       printInfo(this, `warning: ${name} is in site ${presentSite}, and moves to ${invitation.site} when it joins`);
     printInfo(
       this,
-      `\nThis token lets one device join as ${name} in site ${invitation.site}, within an hour. On the device, run:\n  sudo davit join TOKEN`,
+      `\nThis token lets one device join as ${name} in site ${invitation.site}, within an hour. On the device, run:\n  \`sudo davit join TOKEN\``,
     );
   },
 });
@@ -57,7 +57,7 @@ export const join = buildCommand<{ readonly takeOver: boolean }, [string], CliCo
       "Checks this machine, installs Docker if it is missing, and installs this binary as davit's agent. The machine needs an SSH server, but no open port: it connects to the cluster's gateways with SSH and WireGuard (UDP). After a failure, run the same command again: it continues where it stopped.",
   },
   parameters: {
-    positional: singleRefArgument("TOKEN", "the token from davit node invite, or - to read it from standard input"),
+    positional: singleRefArgument("TOKEN", "the token from `davit node invite`, or - to read it from standard input"),
     flags: {
       takeOver: booleanFlag("leave an old davit cluster: deletes the containers of that cluster, keeps the volumes"),
     },
@@ -69,10 +69,10 @@ async function joinCluster(this: CliContext, flags: { readonly takeOver: boolean
   const { decodeToken } = await import("#ssh/invitation/token.ts");
   const token = decodeToken(text === "-" ? await this.readStdin() : text);
   if (process.getuid?.() !== 0)
-    throw new DavitError("forbidden", "davit join needs root", { hint: "run sudo davit join TOKEN" });
+    throw new DavitError("forbidden", "`davit join` needs root", { hint: "run `sudo davit join TOKEN`" });
   if (!import.meta.url.startsWith("file:///$bunfs/"))
     throw new DavitError("not_supported", "cannot join: this is not a built binary, so it cannot become the agent", {
-      hint: "build it (npm run build), then run dist/davit-linux-… join",
+      hint: "build it (`npm run build`), then run dist/davit-linux-… join",
     });
   const { joinDevice } = await import("#ssh/invitation/join-device.ts");
   const { createCoordinatorCalls } = await import("#ssh/invitation/coordinator-calls.ts");

@@ -47,7 +47,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   if (removedNode !== undefined && !(await client("GET /v1/nodes")).some((node) => node.name === ref)) {
     if (options.volumes)
       throw new DavitError("conflict", `cannot delete the volumes of ${ref}: it was already removed`, {
-        hint: "use docker volume rm on the host. To forget the node, leave out --volumes",
+        hint: "use `docker volume rm` on the host. To forget the node, leave out --volumes",
       });
     await client("DELETE /v1/removed-nodes/{ref}", { ref: removedNode.id });
     return printResult(
@@ -86,7 +86,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
     );
   } catch (error) {
     if (!abort.signal.aborted) throw error;
-    return reportDetached(this, { operation: `the removal of ${name}`, progressCommand: "davit node ls" });
+    return reportDetached(this, { operation: `the removal of ${name}`, progressCommand: "`davit node ls`" });
   } finally {
     removeInterruptListener();
   }
@@ -101,7 +101,7 @@ async function printUnusedData(context: CliContext, { name }: NodeView): Promise
   if (onHold.length > 0)
     printInfo(
       context,
-      `warning: ${name} may have the newest data of ${namesOf(onHold)}. Volumes that wait for it go on waiting until you add the host again, or run davit node confirm-dead ${name}`,
+      `warning: ${name} may have the newest data of ${namesOf(onHold)}. Volumes that wait for it go on waiting until you add the host again, or run \`davit node confirm-dead ${name}\``,
     );
   const perNode = allVolumes.filter(({ nodes }) => nodes.length > 1 && nodes.includes(name));
   if (perNode.length > 0)
@@ -140,8 +140,8 @@ async function printConsequences(
     printInfo(
       context,
       node.presence === "ready"
-        ? `  to move the data first: davit node drain ${node.name} --move-volumes`
-        : "  davit status names the second copies and backups from which they can start instead",
+        ? `  to move the data first: \`davit node drain ${node.name} --move-volumes\``
+        : "  `davit status` names the second copies and backups from which they can start instead",
     );
   }
   for (const copy of copies ?? []) {

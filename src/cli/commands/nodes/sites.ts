@@ -77,7 +77,7 @@ const siteUpdate = buildCommand<LinkFlags, [string], CliContext>({
     const client = await this.client();
     const nodes = (await client("GET /v1/nodes")).filter(({ edge }) => edge?.site === name);
     if (nodes.length === 0)
-      throw new DavitError("not_found", `no edge node is in a site named ${name}`, { hint: "see davit site ls" });
+      throw new DavitError("not_found", `no edge node is in a site named ${name}`, { hint: "see `davit site ls`" });
     for (const { id } of nodes) {
       const node = await client("PATCH /v1/nodes/{ref}", { ref: id, body });
       if (node.edge !== undefined) printResult(this, describeEdgeNode(node.name, node.edge));

@@ -13,7 +13,7 @@ export async function suggestRebalance(context: CliContext): Promise<void> {
     const { moves } = await client("POST /v1/rebalance", { dryRun: true, body: {} });
     if (moves.length === 0) return;
     const tasks = moves.length === 1 ? "1 task" : `${moves.length} tasks`;
-    printInfo(context, `to use all nodes better, run davit rebalance: it would move ${tasks}, and asks first`);
+    printInfo(context, `to use all nodes better, run \`davit rebalance\`: it would move ${tasks}, and asks first`);
   } catch (error) {
     if (!(error instanceof DavitError)) throw error;
   }

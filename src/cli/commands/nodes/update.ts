@@ -34,7 +34,7 @@ export const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
       address: stringFlag("HOST[:PORT]", "new SSH address of the node"),
       hostKey: stringFlag(
         "SHA256:…",
-        "accept the new SSH host key with this fingerprint, as ssh-keygen -lf prints it on the host",
+        "accept the new SSH host key with this fingerprint, as `ssh-keygen -lf` prints it on the host",
       ),
       name: stringFlag("NAME", "its new name"),
       role: {
@@ -88,8 +88,8 @@ export const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
       printInfo(
         this,
         node.edge === undefined
-          ? "davit has not tried this address yet; davit node ls shows whether the node connects"
-          : `only the other nodes of its site use this address; davit node check ${node.name} tests it`,
+          ? "davit has not tried this address yet; `davit node ls` shows whether the node connects"
+          : `only the other nodes of its site use this address; \`davit node check ${node.name}\` tests it`,
       );
   },
 });

@@ -66,7 +66,7 @@ const serviceLs = buildCommand<LsFlags, [], CliContext>({
         this,
         stack,
         "services",
-        "there are no services yet; create some with davit deploy -f compose.yaml",
+        "there are no services yet; create some with `davit deploy -f compose.yaml`",
       );
     printResult(this, renderServices(services, tableWidth(this)));
   },
@@ -276,7 +276,7 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
     positional: singleServiceArgument("change", "SERVICE", "name, ID or start of the ID"),
     flags: {
       ...WAIT_FLAGS,
-      to: parsedFlag("N", parseVersion, "number of the version (davit rollout history lists them)"),
+      to: parsedFlag("N", parseVersion, "number of the version (`davit rollout history` lists them)"),
       yes: YES_FLAG,
     },
     aliases: { y: "yes" },
@@ -389,7 +389,7 @@ const serviceMaintenance = buildCommand<Record<never, never>, ["on" | "off", str
       throw new DavitError(
         "timeout",
         `maintenance of ${service.name} is ${mode}, but not yet on ${service.laggingNodes.join(", ")}`,
-        { hint: "run the command again to wait longer. davit node ls shows the problems of nodes" },
+        { hint: "run the command again to wait longer. `davit node ls` shows the problems of nodes" },
       );
     printResult(
       this,

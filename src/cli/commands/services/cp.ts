@@ -53,7 +53,7 @@ export const cp = buildCommand<CpFlags, [string, string], CliContext>({
     const remote = from ?? to;
     if (remote === undefined || (from !== undefined && to !== undefined))
       throw new DavitError("invalid_input", "exactly one of the two paths must be in a container", {
-        hint: "write davit cp web:/app/log.txt . or davit cp ./file web:/app/",
+        hint: "write `davit cp web:/app/log.txt .` or `davit cp ./file web:/app/`",
       });
     if (to !== undefined) await requireOwnStack(this, flags, [remote.service]);
     const tasks = await findRunningTasks(this, await findService(this, flags, remote.service), flags.index);
@@ -85,7 +85,7 @@ async function copyFromBackup(
       "invalid_input",
       "--snapshot needs the ID of a backup, and a source of the form SERVICE:PATH",
       {
-        hint: "write davit cp --snapshot latest web:/data/file .",
+        hint: "write `davit cp --snapshot latest web:/data/file .`",
       },
     );
   const [client, service] = [await context.client(), await findService(context, flags, from.service)];

@@ -129,6 +129,6 @@ async function findRunningTask(client: DavitClient, ref: string): Promise<TaskVi
   const runningTask = tasks.find((task) => task.state === "running" && task.unseenSince === undefined);
   if (runningTask !== undefined) return runningTask;
   throw new DavitError("unavailable", `cannot run the command in ${ref}: none of its tasks is running`, {
-    hint: `davit service ps ${ref} shows why`,
+    hint: `\`davit service ps ${ref}\` shows why`,
   });
 }

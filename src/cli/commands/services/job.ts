@@ -172,7 +172,7 @@ const jobLogs = buildCommand<JobLogFlags, [string], CliContext>({
     positional: singleServiceArgument("read", "JOB", "name, ID or start of the ID", completeJobNames),
     flags: {
       ...LOG_FLAGS,
-      run: parsedFlag("N", parseRunNumber, "the run's number (davit job history)"),
+      run: parsedFlag("N", parseRunNumber, "the run's number (`davit job history`)"),
     },
   },
   async func(flags, ref) {
@@ -207,7 +207,7 @@ const jobCancel = buildCommand<Omit<WaitFlags, "waitMonitor"> & { readonly run?:
     printResult(this, `cancelling run ${runs.join(", ")} of ${job.name}`);
     if (detach) return;
     const isDone = (tasks: readonly TaskView[]): boolean => !tasks.some((task) => isActiveTaskOf(runs, task));
-    const progressCommand = `davit service ps ${job.name}`;
+    const progressCommand = `\`davit service ps ${job.name}\``;
     const tasks = await waitForOperation(this, {
       read: () => client("GET /v1/services/{ref}/tasks", { ref: job.id, all: true }),
       isDone,
@@ -247,7 +247,7 @@ const jobResume = buildCommand<Readonly<Record<never, never>>, [string], CliCont
     const client = await this.client();
     const job = await client("POST /v1/jobs/{ref}/resume", { ref });
     const outcome = job.stopped
-      ? `is not suspended, but stays stopped: davit start ${job.name} lets it run`
+      ? `is not suspended, but stays stopped: \`davit start ${job.name}\` lets it run`
       : "runs again as scheduled";
     printResult(this, `${job.name} ${outcome}`);
   },

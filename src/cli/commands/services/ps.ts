@@ -53,7 +53,7 @@ export const ps = buildCommand<Flags, string[], CliContext>({
       .filter(({ id, stack, stopped }) => stopped === true && isSelected({ serviceId: id, ...(stack && { stack }) }))
       .map(({ name }) => name);
     if (stoppedNames.length > 0)
-      printInfo(this, `stopped: ${stoppedNames.join(", ")}; davit start starts services again`);
+      printInfo(this, `stopped: ${stoppedNames.join(", ")}; \`davit start\` starts services again`);
   },
 });
 
@@ -88,7 +88,7 @@ async function findServicesWithStackHint(context: CliContext, flags: ProjectFlag
     const isNotFound = error instanceof DavitError && error.code === "not_found";
     if (!isNotFound || (await findProject(context, flags)) !== undefined) throw error;
     throw new DavitError("not_found", error.message.replace("no service", "no stack or service"), {
-      hint: "davit stack ls and davit service ls list the names",
+      hint: "`davit stack ls` and `davit service ls` list the names",
     });
   }
 }

@@ -61,7 +61,7 @@ export function renderRollouts(rollouts: readonly RolloutView[], nowMs: number, 
  */
 function describeNextStep(rollout: RolloutView, nowMs: number): string {
   const { message, service, waitsForPromotion, promotesAt, keptUntil } = rollout;
-  if (waitsForPromotion) return `${message}: davit rollout promote ${service}`;
+  if (waitsForPromotion) return `${message}: \`davit rollout promote ${service}\``;
   if (promotesAt !== undefined) return `${message}; in ${formatTimeUntil(promotesAt, nowMs)}`;
   return keptUntil === undefined ? message : `${message}; for ${formatTimeUntil(keptUntil, nowMs)} more`;
 }
@@ -81,7 +81,7 @@ const rolloutPause = buildCommand<Readonly<Record<never, never>>, [string], CliC
   async func(_flags, ref) {
     const client = await this.client();
     const { name } = await client("POST /v1/rollouts/{ref}/pause", { ref });
-    printResult(this, `paused the rollout of ${name}; davit rollout resume ${name} continues it`);
+    printResult(this, `paused the rollout of ${name}; \`davit rollout resume ${name}\` continues it`);
   },
 });
 
@@ -147,7 +147,7 @@ const rolloutHistory = buildCommand<ProjectFlags & { readonly json: boolean }, [
       if (json) return printJson(this, deployments);
       printResult(this, renderDeployments(name, deployments, this.nowMs(), tableWidth(this)));
       if (deployments.some(({ isRollbackTarget }) => isRollbackTarget))
-        printInfo(this, "<: davit rollback returns here");
+        printInfo(this, "<: `davit rollback` returns here");
       return;
     }
     if (flags.projectName !== undefined || (flags.file ?? []).length > 0)

@@ -35,19 +35,19 @@ export async function findRunningTasks(
       "unavailable",
       `${name} is ${stopped === true ? "stopped" : "scaled down, because it is idle"}`,
       {
-        hint: `start it: davit start ${name}`,
+        hint: `start it: \`davit start ${name}\``,
       },
     );
   const lostNodes = new Set(runningTasks.flatMap(({ node, desired }) => (desired === "running" ? (node ?? []) : [])));
   if (lostNodes.size > 0)
     throw new DavitError("unavailable", `${name} runs only on nodes that are lost: ${[...lostNodes].join(", ")}`, {
-      hint: "davit status says how to bring them back",
+      hint: "`davit status` says how to bring them back",
     });
   throw new DavitError(
     "unavailable",
     `${name} has no running task${index === undefined ? "" : ` with the number ${index}`}`,
     {
-      hint: `davit ps -a ${name} shows its tasks`,
+      hint: `\`davit ps -a ${name}\` shows its tasks`,
     },
   );
 }

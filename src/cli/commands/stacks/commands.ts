@@ -36,7 +36,7 @@ const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     const stacks = await client("GET /v1/stacks");
     if (json) return printJson(this, stacks);
     if (stacks.length === 0)
-      return printResult(this, "there are no stacks yet; create one with davit deploy -f compose.yaml");
+      return printResult(this, "there are no stacks yet; create one with `davit deploy -f compose.yaml`");
     const hasPreviews = stacks.some(({ expiresAt }) => expiresAt !== undefined);
     const rows = stacks.map(({ name, services, healthy, desired, state, completed, stopped, expiresAt = "" }) => [
       name,

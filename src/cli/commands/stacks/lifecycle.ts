@@ -92,7 +92,7 @@ async function hasExitedTasksOnly(
 
 function describeStart({ name, mode, stopped, asleep }: ServiceView): string {
   if (mode.kind === "replicated" && mode.replicas === 0)
-    return `${name} has 0 replicas; to run it: davit service scale ${name}=1`;
+    return `${name} has 0 replicas; to run it: \`davit service scale ${name}=1\``;
   return stopped === true || asleep === true ? `starting ${name}` : `${name} is not stopped`;
 }
 
@@ -111,11 +111,11 @@ export const restart = buildCommand<Flags, string[], CliContext>({
     const [firstJob] = jobs;
     if (firstJob !== undefined && names.length > 0)
       throw new DavitError("conflict", `cannot restart ${firstJob.name}: it is a job`, {
-        hint: `to run it now: davit job run ${firstJob.name}`,
+        hint: `to run it now: \`davit job run ${firstJob.name}\``,
       });
     for (const { id, name, stopped } of jobs) {
       if (stopped === true) await client("POST /v1/services/{ref}/start", { ref: id });
-      printInfo(this, `${name} is a job and is not run; to run it now: davit job run ${name}`);
+      printInfo(this, `${name} is a job and is not run; to run it now: \`davit job run ${name}\``);
     }
     const restarted: ServiceView[] = [];
     for (const { id, name } of services.filter((service) => !jobs.includes(service))) {
@@ -125,7 +125,7 @@ export const restart = buildCommand<Flags, string[], CliContext>({
     for (const name of await findServicesWithChangedConfigs(this, flags, restarted))
       printInfo(
         this,
-        `warning: ${name} keeps the old content of files that you have changed; davit deploy sends the new content`,
+        `warning: ${name} keeps the old content of files that you have changed; \`davit deploy\` sends the new content`,
       );
     await waitUnlessDetached(this, restarted.map(withExpectedVersion), { ...flags, waitMonitor: false });
   },
@@ -234,7 +234,7 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
     if (undeclaredVolumeNames.length > 0)
       printInfo(
         this,
-        `to delete the volumes that the Compose file does not have or marks as external: davit stack rm --volumes ${stack}`,
+        `to delete the volumes that the Compose file does not have or marks as external: \`davit stack rm --volumes ${stack}\``,
       );
   },
 });
@@ -247,7 +247,7 @@ async function removeServices(
 ): Promise<void> {
   if (flags.volumes || flags.removeOrphans || flags.dryRun)
     throw new DavitError("invalid_input", "--volumes, --remove-orphans and --dry-run apply only to a whole stack", {
-      hint: "leave out the flag. davit volume rm removes a single volume",
+      hint: "leave out the flag. `davit volume rm` removes a single volume",
     });
   const services = await findServices(context, flags, names);
   const client = await context.client();

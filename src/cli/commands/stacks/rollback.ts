@@ -51,7 +51,7 @@ export const rollback = buildCommand<RollbackFlags, [string?], CliContext>({
       );
     if (flags.dryRun)
       throw new DavitError("invalid_input", "--dry-run applies only to a whole stack or a function", {
-        hint: `to see the versions of the service: davit rollout history ${name}`,
+        hint: `to see the versions of the service: \`davit rollout history ${name}\``,
       });
     await requireOwnStack(this, flags, [name]);
     for (const { id } of await findServices(this, flags, [name])) await rollBackService(this, flags, id);
@@ -80,11 +80,11 @@ async function findFunctionStack(
   const candidates = isStackDeployed ? [folderStack, ...found] : found;
   if (candidates.length > 1)
     throw new DavitError("conflict", `this folder has several deployments: ${candidates.join(", ")}`, {
-      hint: `choose one: ${candidates.map((stack) => `davit rollback -p ${stack}`).join(", or ")}`,
+      hint: `choose one: ${candidates.map((stack) => `\`davit rollback -p ${stack}\``).join(", or ")}`,
     });
   if (folderStack === undefined && found.length === 0)
     throw new DavitError("invalid_input", "this folder has no Compose file, and davit knows of no function from it", {
-      hint: "change to the project's folder, or add a name from davit function ls or davit service ls",
+      hint: "change to the project's folder, or add a name from `davit function ls` or `davit service ls`",
     });
   return found[0];
 }

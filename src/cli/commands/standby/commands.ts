@@ -90,7 +90,7 @@ const standbyAccept = buildCommand<Record<never, never>, [], CliContext>({
       this,
       standby === undefined
         ? "accepted: there is no standby"
-        : `accepted: there is no witness. If the primary fails, run sudo davit takeover on ${standby}`,
+        : `accepted: there is no witness. If the primary fails, run \`sudo davit takeover\` on ${standby}`,
     );
   },
 });

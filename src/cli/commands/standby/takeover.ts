@@ -43,7 +43,7 @@ async function runTakeover(this: CliContext, { force, yes }: Flags): Promise<voi
   const dataDir = findSystemdService()?.dataDir;
   if (dataDir === undefined)
     throw new DavitError("not_found", "cannot take over: davit.service is not installed here, or you are not root", {
-      hint: "run sudo davit takeover on the machine of the primary or of the standby",
+      hint: "run `sudo davit takeover` on the machine of the primary or of the standby",
     });
   const client = await connectTo({ kind: "socket", path: join(dataDir, "davit.sock") }, this.env);
   const view = await client("GET /v1/standby").catch(() => undefined);
@@ -60,7 +60,7 @@ async function runTakeover(this: CliContext, { force, yes }: Flags): Promise<voi
     if (wasActive || hasTakenOver) startService();
   }
   await waitUntilReady(this, dataDir);
-  printResult(this, "this machine has the primary now; davit standby ls shows the rest");
+  printResult(this, "this machine has the primary now; `davit standby ls` shows the rest");
   if (!yes) await offerToConfirmDead(this, client, otherMemberOf(view));
 }
 
@@ -75,7 +75,7 @@ export async function offerToConfirmDead(
   const question = `No new task gets a volume until ${ref} answers. Confirm that its host is off, and stays off for now?`;
   if (!(await askYesNo(context, question))) return;
   await client("POST /v1/nodes/{ref}/confirm-dead", { ref: node.id });
-  printResult(context, `${ref} is marked as dead; when it is back, run davit node activate ${ref}`);
+  printResult(context, `${ref} is marked as dead; when it is back, run \`davit node activate ${ref}\``);
 }
 
 function otherMemberOf(view: StandbyView | undefined): string | undefined {
@@ -96,7 +96,7 @@ export function checkTakeover(view: StandbyView | undefined, force: boolean): vo
     throw new DavitError("conflict", "cannot take over: this coordinator has no standby, and is running");
   if (force) return;
   throw new DavitError("conflict", `cannot take over: the primary on ${view.primary} is running`, {
-    hint: "to exchange the roles, run davit standby switch",
+    hint: "to exchange the roles, run `davit standby switch`",
   });
 }
 
@@ -115,6 +115,6 @@ export function describeRisk(view: StandbyView | undefined): string {
       : `${other} may have worked alone. The changes that it accepted in that time are lost.`,
     `Go on only if ${other} is off. Otherwise there are two coordinators until they reach each other, and a task that must never run twice may run twice.`,
     `Start ${other} again only while this machine runs and can be reached. Alone, it could continue with its old data.`,
-    `Afterwards, no new task gets a volume until ${other} answers or you run davit node confirm-dead ${other}. davit status shows what else is left to do.`,
+    `Afterwards, no new task gets a volume until ${other} answers or you run \`davit node confirm-dead ${other}\`. \`davit status\` shows what else is left to do.`,
   ].join("\n");
 }

@@ -8,7 +8,7 @@ import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { type UsedSecret, usedSecrets } from "#swarm-import/data.ts";
 import { type Files, filesOf, findRefusals } from "#swarm-import/files.ts";
 import { translateSwarm } from "#swarm-import/translate.ts";
-import { type CliContext, printInfo, printResult } from "../../base/context.ts";
+import { type CliContext, printInfo, printVerbatim } from "../../base/context.ts";
 import { parseManager, readSwarm } from "./read-swarm.ts";
 import { renderReport, REPORT_TITLE } from "./report.ts";
 
@@ -33,7 +33,7 @@ export async function importSwarm(context: CliContext, { from, output }: ImportF
   const refusals = findRefusals(translation, files, { hash: hashBytes, nextRunTime: await context.loadNextRunTime() });
   const report = renderReport({ swarm, translation, missingSecrets, refusals, manager });
   writeFile(folder, REPORT_FILE, `${report}\n`);
-  printResult(context, report);
+  printVerbatim(context, report);
   const reportPath = join(output, REPORT_FILE);
   if (refusals.length > 0)
     throw new DavitError("not_supported", "davit cannot deploy all files as they are", {

@@ -55,7 +55,7 @@ export async function readSwarm(context: CliContext, { target, socketPath }: Man
     return await Promise.race([readObjects((path) => getJson(dial, path)), timeout]);
   } catch (cause) {
     throw new DavitError("unavailable", `cannot read the Swarm at ${target ?? socketPath}: ${reasonOf(cause)}`, {
-      hint: "name a manager, and a user for whom docker node ls works there",
+      hint: "name a manager, and a user for whom `docker node ls` works there",
       cause,
     });
   } finally {

@@ -85,7 +85,7 @@ function dataSections(volumes: readonly HostData[]): readonly (readonly [string,
     services.every(({ Spec }) => Spec.Mode?.Global ?? Spec.Mode?.GlobalJob);
   const commands = (command: (volume: HostData, copy: DataCopy) => Lines): Lines =>
     volumes.flatMap((volume) => {
-      if (volume.copies.length === 0) return [`# ${volume.name}: find its host with docker volume ls`];
+      if (volume.copies.length === 0) return [`# ${volume.name}: find its host with \`docker volume ls\``];
       return volume.copies.slice(0, isOnEachNode(volume) ? undefined : 1).flatMap((copy) => command(volume, copy));
     });
   const adopt = (volume: HostData, copy: DataCopy): Lines => {

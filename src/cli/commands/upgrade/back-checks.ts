@@ -13,7 +13,7 @@ export async function throwIfStandbyExists(context: CliContext): Promise<void> {
   const view = await (await context.client())("GET /v1/standby").catch(() => undefined);
   if (view === undefined || view.state === "none") return;
   throw new DavitError("conflict", "cannot return to the previous version: the cluster has a standby", {
-    hint: `nothing was changed. Run davit standby rm ${view.standby ?? "NODE"}, then this command on the primary's machine`,
+    hint: `nothing was changed. Run \`davit standby rm ${view.standby ?? "NODE"}\`, then this command on the primary's machine`,
   });
 }
 

@@ -56,7 +56,8 @@ const NODE_RECONNECT_TIMEOUT_MS = 60_000;
  * several nodes are probably disconnected at once.
  */
 const UNRESPONSIVE_NODE_TIMEOUT_MS = 15_000;
-const RESUME_HINT = "then run the same command again to continue. davit upgrade --back returns to the previous version";
+const RESUME_HINT =
+  "then run the same command again to continue. `davit upgrade --back` returns to the previous version";
 
 type Flags = LoginFlags & {
   readonly binary?: string;
@@ -78,7 +79,7 @@ export const upgrade = buildCommand<Flags, [], CliContext>({
       dryRun: booleanFlag("check and show the plan, change nothing"),
       yes: YES_FLAG,
       binary: stringFlag("FILE", "the davit binary to install (default: this binary)"),
-      user: stringFlag("NAME", "SSH user for the nodes (default: the one given to davit node add)"),
+      user: stringFlag("NAME", "SSH user for the nodes (default: the one given to `davit node add`)"),
       identity: repeatableFlag("FILE", "private key file for the nodes; no other key is used"),
       sshConfig: stringFlag("FILE", "use this file instead of ~/.ssh/config"),
       sudoPasswordStdin: booleanFlag("read the sudo password from standard input"),
@@ -198,7 +199,7 @@ async function downgradeCluster(
       hint:
         installation.systemdUnit === ""
           ? "the coordinator is not a systemd service: stop it and start the older davit. It works with the agents of this version"
-          : `davit upgrade and davit install keep it as ${installation.binaryPath}.previous`,
+          : `\`davit upgrade\` and \`davit install\` keep it as ${installation.binaryPath}.previous`,
     });
   }
   if (installation.isPreviousBinaryBroken)
@@ -232,7 +233,7 @@ async function downgradeCluster(
   if (isPackaged)
     return printResult(
       context,
-      `the nodes have the previous version. Now install that version of the package ${installation.debianPackage} with apt${edgeSteps.length === 0 ? "" : ", and then run davit upgrade for the edge nodes"}`,
+      `the nodes have the previous version. Now install that version of the package ${installation.debianPackage} with apt${edgeSteps.length === 0 ? "" : ", and then run `davit upgrade` for the edge nodes"}`,
     );
   printInfo(context, "coordinator  restart: returning to the previous version with the current data …");
   await downgradeCoordinator(host.shell, installation, formats.schema);
@@ -278,7 +279,7 @@ async function upgradeNodes(
   if (edgeNodeCount > 0)
     printInfo(
       context,
-      "edge nodes get the coordinator's version in the background, when they are connected: see davit node ls",
+      "edge nodes get the coordinator's version in the background, when they are connected: see `davit node ls`",
     );
   if (disconnectedNodes.length > 0)
     printInfo(
@@ -375,7 +376,7 @@ async function waitForReconnect(context: CliContext, nodesBefore: readonly NodeV
     typeof missingNodesOrError === "string"
       ? `the coordinator does not answer after the upgrade: ${missingNodesOrError}`
       : `nodes that are not ready after the upgrade: ${missingNodesOrError.map(({ name, message }) => `${name} (${message})`).join(", ")}`,
-    { hint: `see journalctl -u davit on the coordinator's machine; ${RESUME_HINT}` },
+    { hint: `see \`journalctl -u davit\` on the coordinator's machine; ${RESUME_HINT}` },
   );
 }
 

@@ -47,8 +47,8 @@ export function findOtherMemberProblem(
   if (installation === undefined) {
     // The primary already runs the new version, so the nodes can be upgraded without the standby.
     if (own.role === "primary" && ownStep === "none") return undefined;
-    const removal = role === "standby" ? `. If it is gone for good, run davit standby rm ${node}` : "";
-    return { where, message: "its agent does not answer", hint: `see davit node ls${removal}` };
+    const removal = role === "standby" ? `. If it is gone for good, run \`davit standby rm ${node}\`` : "";
+    return { where, message: "its agent does not answer", hint: `see \`davit node ls\`${removal}` };
   }
   if (otherStep === "none") return undefined;
   if (/^\d/.test(installation.version) && Bun.semver.order(installation.version, version) > 0)
@@ -61,6 +61,6 @@ export function findOtherMemberProblem(
   return {
     where,
     message: "it belongs to the Debian package davit, and does not run this build",
-    hint: `install the package of the new version on ${node} with apt, and see that davit.service runs. Then run davit upgrade again`,
+    hint: `install the package of the new version on ${node} with apt, and see that davit.service runs. Then run \`davit upgrade\` again`,
   };
 }

@@ -20,7 +20,8 @@ import { type CoordinatorStep, throwIfProblems } from "./plan.ts";
 
 /** How long the check waits for members that have just restarted, for example after `apt` or an interrupted upgrade. */
 const PAIRING_TIMEOUT_MS = 20_000;
-const RESUME_HINT = "see davit standby ls, and journalctl -u davit on both machines. Then run the same command again";
+const RESUME_HINT =
+  "see `davit standby ls`, and `journalctl -u davit` on both machines. Then run the same command again";
 
 /** Does nothing for a coordinator without a standby. */
 export class PairUpgrade {
@@ -55,7 +56,7 @@ export class PairUpgrade {
     printInfo(this.#context, "waiting until the standby could take over …");
     const view = await poll(this.#context, { read, isDone: canSwitch, timeoutMs: PAIRING_TIMEOUT_MS });
     const message = `it could not take over: ${view.problem?.message ?? view.state}`;
-    if (!canSwitch(view)) throwIfProblems([{ where: "the standby", message, hint: "see davit standby ls" }]);
+    if (!canSwitch(view)) throwIfProblems([{ where: "the standby", message, hint: "see `davit standby ls`" }]);
     return pair;
   }
 
@@ -81,7 +82,7 @@ export class PairUpgrade {
     if (!(await this.#waitFor("the pairing", () => client("GET /v1/standby"), canSwitch))) return;
     if (otherStep === "replace" && (await this.#plan(await readNodes()))?.otherStep !== "none")
       throw new DavitError("bootstrap_failed", `cannot upgrade the standby: ${other.node} does not run the new davit`, {
-        hint: `see which binary it starts (systemctl cat davit), then run the same command again`,
+        hint: `see which binary it starts (\`systemctl cat davit\`), then run the same command again`,
       });
   }
 
@@ -94,7 +95,7 @@ export class PairUpgrade {
     const pair = planPair(await client("GET /v1/standby/members"), this.#ownNodeId, hashFor);
     if (pair !== undefined) return pair;
     throw new DavitError("not_supported", "cannot upgrade: the primary does not say what its standby runs", {
-      hint: "run davit standby rm NODE, then this command on the primary's machine, then davit standby add NODE",
+      hint: "run `davit standby rm NODE`, then this command on the primary's machine, then `davit standby add NODE`",
     });
   }
 

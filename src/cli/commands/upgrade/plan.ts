@@ -38,7 +38,7 @@ export function planCoordinator(
     return {
       where: "coordinator",
       message: `it is not a systemd service, but was started with \`${installation.command}\``,
-      hint: `stop it, and start the new davit with the same options (${target.path} up …). Then run davit upgrade again for the nodes. \`davit install\` makes the coordinator a service`,
+      hint: `stop it, and start the new davit with the same options (${target.path} up …). Then run \`davit upgrade\` again for the nodes. \`davit install\` makes the coordinator a service`,
     };
   if (installation.installedHash === target.sha256) return "restart";
   const { schema, protocol } = installation.installedFormats;
@@ -46,13 +46,13 @@ export function planCoordinator(
     return {
       where: "coordinator",
       message: `${target.path} is older than the installed davit`,
-      hint: "run the command with the newest davit. To return to the previous version, run davit upgrade --back",
+      hint: "run the command with the newest davit. To return to the previous version, run `davit upgrade --back`",
     };
   if (installation.debianPackage !== "")
     return {
       where: "coordinator",
       message: `${installation.binaryPath} belongs to the Debian package ${installation.debianPackage}`,
-      hint: "install the package of the new version with apt. Then run davit upgrade again for the nodes",
+      hint: "install the package of the new version with apt. Then run `davit upgrade` again for the nodes",
     };
   if (installation.freeBytes < target.bytes + RESERVED_DISK_BYTES)
     return { where: "coordinator", ...diskSpaceProblem(installation.binaryPath, installation.freeBytes, target.bytes) };

@@ -106,12 +106,12 @@ export function rethrowWithFromFlagHint(command: string): (error: unknown) => ne
     // Only the names of host folders and of the volumes of images have a slash.
     if (command.includes("/"))
       throw new DavitError(error.code, error.message, {
-        hint: "a host's folder or an image's volume is not a named volume. davit cp --snapshot latest SERVICE:PATH . fetches its files, and davit rollback --data returns it to before an update",
+        hint: "a host's folder or an image's volume is not a named volume. `davit cp --snapshot latest SERVICE:PATH .` fetches its files, and `davit rollback --data` returns it to before an update",
         cause: error,
       });
     const hints = [
       error.hint,
-      `for the backups of a removed volume: davit volume ${command} --from PLACE, or deploy its stack again first, as a confined token must`,
+      `for the backups of a removed volume: \`davit volume ${command} --from PLACE\`, or deploy its stack again first, as a confined token must`,
     ];
     throw new DavitError(error.code, error.message, { hint: hints.filter(Boolean).join("; "), cause: error });
   };
@@ -206,7 +206,7 @@ export const volumeSnapshots = buildCommand<
           "invalid_input",
           "cannot list the backups without a volume name: each volume has its own folder in a repository",
           {
-            hint: "name the volume: davit volume snapshots VOLUME --from PLACE",
+            hint: "name the volume: `davit volume snapshots VOLUME --from PLACE`",
           },
         );
       const body = { from, ...nodeField };
@@ -252,7 +252,7 @@ function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[]
   if (snapshots.length === 0)
     return printResult(
       context,
-      "there are no backups yet: back up everything with davit backup --to REPOSITORY, or look in a repository with --from PLACE",
+      "there are no backups yet: back up everything with `davit backup --to REPOSITORY`, or look in a repository with --from PLACE",
     );
   const nowMs = context.nowMs();
   const tableRows = snapshots.map(({ volume, id, at, bytes, isIncomplete, isBeforeSkipped, isKept, ...rest }) => [
@@ -285,7 +285,7 @@ function describeAge(at: string, nowMs: number): string {
 
 export function endedEarlyError(operation: string | undefined, volume: string): DavitError {
   const message = `${operation} of ${volume}: another operation has ended it before it was complete`;
-  return new DavitError("conflict", message, { hint: "see davit volume ls, then run the command again" });
+  return new DavitError("conflict", message, { hint: "see `davit volume ls`, then run the command again" });
 }
 
 /**
@@ -299,7 +299,7 @@ export async function waitForRun(
   flags: BackupWaitFlags,
 ): Promise<boolean> {
   if (flags.detach) {
-    printResult(context, `this continues in the background; davit volume inspect ${ref} shows the progress`);
+    printResult(context, `this continues in the background; \`davit volume inspect ${ref}\` shows the progress`);
     return false;
   }
   const client = await context.client();
@@ -317,12 +317,12 @@ export async function waitForRun(
     describe: ({ run }) => (run?.message === undefined ? undefined : `${ref}: waiting: ${run.message}`),
     timeoutMs: flags.timeout,
     operation: "the operation",
-    progressCommand: `davit volume inspect ${ref}`,
+    progressCommand: `\`davit volume inspect ${ref}\``,
   });
   if (backup === undefined) return false;
   if (!hasRunEnded(backup))
     throw new DavitError("timeout", `${backup.run?.kind} of ${ref}: it has not finished yet`, {
-      hint: `it continues in the background: davit volume inspect ${ref}`,
+      hint: `it continues in the background: \`davit volume inspect ${ref}\``,
     });
   const failure = backup.failures?.find(({ kind, at }) => kind === requested.run?.kind && at >= requested.run.since);
   if (failure === undefined && !hasSucceeded(requested, backup)) throw endedEarlyError(requested.run?.kind, ref);
@@ -348,7 +348,7 @@ function failureAdvice(
   // A restore may have read another repository than the volume's.
   if (kind === "restore") return { hint: missingRepositoryHint() };
   return {
-    hint: `${missingRepositoryHint(repository)}. To start again without them: davit volume backup ${volume} --force`,
+    hint: `${missingRepositoryHint(repository)}. To start again without them: \`davit volume backup ${volume} --force\``,
   };
 }
 

@@ -149,10 +149,10 @@ function renderWarnings({
   const copyState = copy === undefined ? "has no second copy" : `cannot use its second copy on ${copy.node}`;
   return [
     ...(hold === undefined ? [] : [`davit starts no new tasks with volume ${name}: ${hold.reason}\n  ${hold.hint}`]),
-    ...(isMissing === true ? [`${name} is gone from ${nodes.join()}: davit status shows how to get it back`] : []),
+    ...(isMissing === true ? [`${name} is gone from ${nodes.join()}: \`davit status\` shows how to get it back`] : []),
     ...otherDataOn.map(
       (node) =>
-        `${node} has a Docker volume ${name} that davit did not make, and leaves alone. To use its data instead: davit volume use ${name} --node ${node}`,
+        `${node} has a Docker volume ${name} that davit did not make, and leaves alone. To use its data instead: \`davit volume use ${name} --node ${node}\``,
     ),
     ...(noCopyReason === undefined ? [] : [`${name} ${copyState}: ${noCopyReason}`]),
   ];
@@ -298,12 +298,12 @@ async function abandonData(
   if (before.copy?.at !== undefined && before.copy.node !== (node ?? replacedCopyNode))
     printInfo(
       this,
-      `${name} has a second copy on ${before.copy.node}, ${formatAge(before.copy.at, this.nowMs())} old, which davit keeps. To use it instead: davit volume use ${name} --node ${before.copy.node}`,
+      `${name} has a second copy on ${before.copy.node}, ${formatAge(before.copy.at, this.nowMs())} old, which davit keeps. To use it instead: \`davit volume use ${name} --node ${before.copy.node}\``,
     );
   if (replacedCopyNode !== undefined) {
     printInfo(
       this,
-      `every suitable node has a copy of ${name}, so an empty volume takes the place of the copy on ${replacedCopyNode}. davit keeps that copy, and davit volume use brings it back`,
+      `every suitable node has a copy of ${name}, so an empty volume takes the place of the copy on ${replacedCopyNode}. davit keeps that copy, and \`davit volume use\` brings it back`,
     );
     await waitForTransfer(this, volume, { detach: false });
     return;
@@ -321,7 +321,7 @@ async function abandonData(
   if (node !== undefined && before.backup?.lastAt !== undefined)
     printInfo(
       this,
-      `davit cannot tell whether the data now in use is that of the earlier backups, so backups of ${name} pause. If the data is right, run davit volume backup ${name} --force`,
+      `davit cannot tell whether the data now in use is that of the earlier backups, so backups of ${name} pause. If the data is right, run \`davit volume backup ${name} --force\``,
     );
   if (node !== undefined)
     for (const target of volume.tiedTo ?? volume.nodes) warnIfNoKnownData(this, before, deletions, target);
@@ -346,7 +346,7 @@ function warnIfNoKnownData(
   const pendingDeletionNodes = deletions.find(({ volume }) => volume === name)?.nodes.map(({ node }) => node) ?? [];
   if ([...nodes, ...oldOn, ...otherDataOn, ...pendingDeletionNodes, copy?.node].includes(target)) return;
   const [previous] = nodes;
-  const undoHint = previous === undefined ? "" : `\n  to go back: davit volume use ${name} --node ${previous}`;
+  const undoHint = previous === undefined ? "" : `\n  to go back: \`davit volume use ${name} --node ${previous}\``;
   printInfo(
     context,
     `warning: davit knows of no data of ${name} on ${target}: unless you have put some there, the volume is EMPTY${undoHint}`,

@@ -42,7 +42,7 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
     const { writeStdoutBytes } = this;
     if (writeStdoutBytes === undefined)
       throw new DavitError("invalid_input", `cannot export ${ref}: standard output is a terminal`, {
-        hint: `write to a file: davit volume export ${ref} > data.tar`,
+        hint: `write to a file: \`davit volume export ${ref} > data.tar\``,
       });
     const client = await this.client();
     const earlier = await lastExportEvent(this, ref, "volume.exported_live");
@@ -110,7 +110,7 @@ export const volumeImport = buildCommand<
     const { readStdinBytes } = this;
     if (readStdinBytes === undefined)
       throw new DavitError("invalid_input", `cannot import ${ref}: standard input is a terminal`, {
-        hint: `read from a file: davit volume import ${ref} < data.tar`,
+        hint: `read from a file: \`davit volume import ${ref} < data.tar\``,
       });
     const client = await this.client();
     const { decompressed } = await import("#images/streams.ts");
@@ -133,7 +133,7 @@ async function checkArchiveFile(context: CliContext, ref: string): Promise<numbe
   const file = context.openStdinFile();
   if (file === undefined)
     throw new DavitError("invalid_input", `cannot import ${ref}: --delete-previous does not accept a pipe`, {
-      hint: `davit checks the whole archive before it deletes data. Save it as a file, then run davit volume import ${ref} --delete-previous < FILE`,
+      hint: `davit checks the whole archive before it deletes data. Save it as a file, then run \`davit volume import ${ref} --delete-previous < FILE\``,
     });
   const { decompressed } = await import("#images/streams.ts");
   let neededBytes = 0;
@@ -164,7 +164,7 @@ function printImportSummary(context: CliContext, { name, imported }: VolumeView)
   if (leadingFolder === undefined) return;
   printInfo(
     context,
-    `warning: all files of the archive are in the folder ${leadingFolder}, so they will be in ${leadingFolder}/ inside the volume\n  to put them at the top of the volume, import the output of: tar -c -C FOLDER .`,
+    `warning: all files of the archive are in the folder ${leadingFolder}, so they will be in ${leadingFolder}/ inside the volume\n  to put them at the top of the volume, import the output of: \`tar -c -C FOLDER .\``,
   );
 }
 
@@ -229,7 +229,7 @@ async function printOldCopies(
     if (!ids.includes(id) || transfer?.to !== targetNode) continue;
     const outcome =
       oldOn?.includes(targetNode) === true
-        ? `davit keeps it as a volume ${name}.replaced-ID until davit volume prune`
+        ? `davit keeps it as a volume ${name}.replaced-ID until \`davit volume prune\``
         : "davit deletes it to make space";
     printInfo(
       context,

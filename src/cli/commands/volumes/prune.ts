@@ -65,7 +65,7 @@ export const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
     const report = await readRisks(this);
     if (node !== undefined && !report.volumes.some(({ oldOn }) => oldOn?.includes(node) === true))
       throw new DavitError("not_found", `no volume has old data on '${node}'`, {
-        hint: "davit volume ls shows which nodes have old data",
+        hint: "`davit volume ls` shows which nodes have old data",
       });
     const selection = selectForPrune(report, options);
     const { unused, withStaleData, notes } = selection;

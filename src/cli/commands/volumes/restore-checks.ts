@@ -59,7 +59,7 @@ async function checkNewestBackup(
   const { lastAt, warnings = [], isOfEarlierData, hasShrunk } = backup;
   for (const warning of warnings) printInfo(context, `warning about the newest backup: ${warning}`);
   if (isOfEarlierData === true)
-    printInfo(context, `the newest backup is ${EARLIER_DATA_NOTE}; davit volume snapshots ${ref} lists the others`);
+    printInfo(context, `the newest backup is ${EARLIER_DATA_NOTE}; \`davit volume snapshots ${ref}\` lists the others`);
   await compareWithOtherBackups(context, ref, choice, backup);
   if (lastAt === undefined) return "its newest backup";
   const origin = isOfEarlierData === true ? " and of old data" : "";
@@ -89,7 +89,7 @@ async function compareWithOtherBackups(
   if (listed === undefined && hasFailed)
     printInfo(
       context,
-      `warning: a failed backup may have left newer data, which is restored only with --snapshot: see davit volume snapshots ${ref}`,
+      `warning: a failed backup may have left newer data, which is restored only with --snapshot: see \`davit volume snapshots ${ref}\``,
     );
 }
 

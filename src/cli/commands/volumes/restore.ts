@@ -122,7 +122,7 @@ async function checkSeveral(
 ): Promise<readonly VolumeView[]> {
   if (snapshot !== "latest" || from?.volume !== undefined)
     throw new DavitError("invalid_input", "--snapshot and --from-volume are for one volume", {
-      hint: "stop the volumes' services with davit stop, restore the volumes one by one, each with its backup of that time, and then run davit start",
+      hint: "stop the volumes' services with `davit stop`, restore the volumes one by one, each with its backup of that time, and then run `davit start`",
     });
   const client = await context.client();
   const active = (await client("GET /v1/services")).flatMap(({ name, stopped }) => (stopped === true ? [] : name));
@@ -133,7 +133,7 @@ async function checkSeveral(
   const unknown = volumes.find((volume) => volume.backup === undefined && !emptied.includes(volume));
   if (unknown !== undefined)
     throw new DavitError("conflict", `cannot restore ${unknown.name}: davit knows no backups of it`, {
-      hint: "leave it out. If its data is lost, davit status shows what is left of it",
+      hint: "leave it out. If its data is lost, `davit status` shows what is left of it",
     });
   if (detach && emptied.length > 0)
     throw new DavitError("invalid_input", "a volume without a backup can start empty only after the restore", {
@@ -205,7 +205,10 @@ async function waitForRestores(
   const client = await context.client();
   for (const [index, [ref, requested]] of [...runs].entries()) {
     if (!(await waitForRun(context, ref, requested, flags))) {
-      printInfo(context, `  to cancel it: davit volume restore ${[...runs.keys()].slice(index).join(" ")} --cancel`);
+      printInfo(
+        context,
+        `  to cancel it: \`davit volume restore ${[...runs.keys()].slice(index).join(" ")} --cancel\``,
+      );
       return false;
     }
     const volume = await client("GET /v1/volumes/{ref}", { ref });

@@ -71,13 +71,13 @@ export const volumeUse = buildCommand<UseFlags, [string], CliContext>({
       const note =
         nodesWithOldCopy.length === 0
           ? ""
-          : `; the data on ${nodesWithOldCopy.join(", ")} stays until davit volume prune`;
+          : `; the data on ${nodesWithOldCopy.join(", ")} stays until \`davit volume prune\``;
       printResult(this, `${name} is used on ${tiedTo.join()} from now on${note}`);
       const [previousNode] = previous?.tiedTo ?? previous?.nodes ?? [];
       if (id !== volume.id && previousNode !== undefined && nodesWithOldCopy.includes(previousNode))
         printInfo(
           this,
-          `warning: ${name} has gone back to its old data too, because a service mounts both. If you need the data that it had until now: davit volume export ${name} --node ${previousNode} > new.tar, then davit volume import ${name} < new.tar`,
+          `warning: ${name} has gone back to its old data too, because a service mounts both. If you need the data that it had until now: \`davit volume export ${name} --node ${previousNode} > new.tar\`, then \`davit volume import ${name} < new.tar\``,
         );
     }
     await waitForServicesOf(this, volume.id, waitFlags);

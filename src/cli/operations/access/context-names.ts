@@ -9,7 +9,7 @@ const CONTEXT_NAME = /^[a-zA-Z0-9][a-zA-Z0-9._-]{0,62}$/;
 export function checkContextName(name: string): void {
   if (!CONTEXT_NAME.test(name) || name === DEFAULT_CONTEXT)
     throw new DavitError("invalid_input", `'${name}' is not a valid name for a context`, {
-      hint: `use up to 63 letters, digits, dots, - and _. '${DEFAULT_CONTEXT}' means the cluster of davit init, or the coordinator on this machine`,
+      hint: `use up to 63 letters, digits, dots, - and _. '${DEFAULT_CONTEXT}' means the cluster of \`davit init\`, or the coordinator on this machine`,
     });
 }
 

@@ -29,7 +29,7 @@ export function planRelays<Host extends RelayCandidate>(
   if (hosts.length === 0)
     throw new DavitError("unavailable", "cannot create a token with --ssh: no coordinator can take its key", {
       details: problems.map((message) => ({ message })),
-      hint: "solve these problems, or set up a key by hand: see davit help security",
+      hint: "solve these problems, or set up a key by hand: see `davit help security`",
     });
   const missing = [primary, standby].filter(
     (name) => name !== undefined && !hosts.some(({ nodeName }) => nodeName === name),
@@ -41,7 +41,7 @@ export function planRelays<Host extends RelayCandidate>(
       ...problems,
       ...missing.map(
         (name) =>
-          `the secret lacks the coordinator on ${name}, so it fails while the other one is down. Once both run, save their addresses with davit init USER@HOST USER@HOST, then revoke the token and create it again`,
+          `the secret lacks the coordinator on ${name}, so it fails while the other one is down. Once both run, save their addresses with \`davit init USER@HOST USER@HOST\`, then revoke the token and create it again`,
       ),
       ...hidden.map(
         ({ login }) =>

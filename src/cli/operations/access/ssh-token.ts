@@ -77,7 +77,7 @@ async function findHosts(context: CliContext): Promise<readonly RelayHost[]> {
   const addresses = addressesOf(context.cluster.current, context.env).filter((address) => address.kind === "ssh");
   if (addresses.length === 0)
     throw new DavitError("invalid_input", "cannot create a token with --ssh: the cluster's address is not ssh://…", {
-      hint: "run it where you ran davit init, or add --host ssh://USER@HOST with an address that the runner reaches",
+      hint: "run it where you ran `davit init`, or add --host ssh://USER@HOST with an address that the runner reaches",
     });
   const client = await context.client();
   const { version } = await client("GET /v1/version");
@@ -85,7 +85,7 @@ async function findHosts(context: CliContext): Promise<readonly RelayHost[]> {
     throw new DavitError(
       "conflict",
       `cannot create a token with --ssh: the coordinator has davit ${version}, but this is ${packageJson.version}`,
-      { hint: "run davit upgrade, or install the coordinator's version here" },
+      { hint: "run `davit upgrade`, or install the coordinator's version here" },
     );
   const nodes = await client("GET /v1/nodes");
   const results = await Promise.allSettled(

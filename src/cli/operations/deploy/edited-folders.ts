@@ -112,10 +112,10 @@ async function planFolder(subject: Subject): Promise<FolderPlan> {
     throw new DavitError(
       "not_supported",
       `cannot send your changes of '${folder.path}': the agent on its node is too old`,
-      { hint: "run davit upgrade" },
+      { hint: "run `davit upgrade`" },
     );
   if (volume.removedNodes !== undefined && volume.nodes.length === 0 && listing.hasWrites !== false)
-    return leaveOut(subject, `the node of ${volume.name} was removed. davit status shows what to do`);
+    return leaveOut(subject, `the node of ${volume.name} was removed. \`davit status\` shows what to do`);
   const isConfiguration = listing.hasWrites === false;
   try {
     // Looking for writes reads the whole volume. Their removal matters only where a merge would send nothing.
@@ -123,7 +123,8 @@ async function planFolder(subject: Subject): Promise<FolderPlan> {
     const copies = isWritten || folder.unreadPaths ? undefined : await readUnwritten(subject, isConfiguration);
     if (copies !== undefined)
       return await planReplacement(subject, copies, listing.mergesEdits === true && !listing.isLost);
-    if (listing.mergesEdits !== true) return leaveOut(subject, `${volume.name} has data, so they need davit upgrade`);
+    if (listing.mergesEdits !== true)
+      return leaveOut(subject, `${volume.name} has data, so they need \`davit upgrade\``);
     return await planMerge(subject, listing.isLost === true);
   } catch (error) {
     if (!(error instanceof DavitError) || error.code === "invalid_input") throw error;

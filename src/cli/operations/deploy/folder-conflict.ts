@@ -66,7 +66,7 @@ export function describeLeftOut(subject: FolderVolume, leftOut: ChosenEdits["lef
       return `note: changes of '${folder.path}' stay on this machine, because ${reason}: ${formatPathList(parts)}`;
     const isForGit = first.reason === "writtenDirectory" && tracked.size > 0;
     return `${notSent(folder, formatPathList(paths))}, because ${reason}
-  To send them: ${isForGit ? "add them with git add, and deploy again" : overwriteCommand(subject, paths, true)}`;
+  To send them: ${isForGit ? "add them with `git add`, and deploy again" : overwriteCommand(subject, paths, true)}`;
   });
   return [...describeUnread(subject), ...lines];
 }
@@ -102,7 +102,7 @@ function overwriteCommand(
   const tar = (files: readonly string[]): string => `tar -c -C ${[directory, ...files].map(quoteWord).join(" ")}`;
   const writer = mounts.find(({ readOnly, subpath }) => !readOnly && (isFile || subpath === undefined));
   if (writer === undefined)
-    return `${tar([isFile ? `./${paths[0]}` : "."])} | davit volume import ${volume.name} --node ${volume.nodes[0]} # replaces all of its data`;
+    return `\`${tar([isFile ? `./${paths[0]}` : "."])} | davit volume import ${volume.name} --node ${volume.nodes[0]}\`, which replaces all of its data`;
   const here = new Set(local.map(({ path }) => path));
   const named = paths.slice(0, MAX_NAMED_FILES);
   const [copied, removed] = [named.filter((path) => here.has(path)), named.filter((path) => !here.has(path))];
@@ -119,5 +119,5 @@ function overwriteCommand(
       : []),
   ];
   const rest = paths.length - named.length;
-  return `${commands.join(" && ")}${rest > 0 ? ` # and the same for ${rest} more` : ""}`;
+  return `\`${commands.join(" && ")}\`${rest > 0 ? `, and the same for ${rest} more` : ""}`;
 }

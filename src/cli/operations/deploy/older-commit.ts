@@ -39,7 +39,7 @@ export async function findOlderCommitDangers(
       kind: "older_commit",
       subject: stack,
       message,
-      hint: "run git pull first. To undo a deployment, use davit rollback",
+      hint: "run `git pull` first. To undo a deployment, use `davit rollback`",
     },
   ];
 }

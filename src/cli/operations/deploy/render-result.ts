@@ -70,7 +70,7 @@ function urlOf({ host, path, tls, protocol }: IngressSpec): string {
 }
 
 function caveatOf({ host }: IngressSpec, service: ServiceView, view: ProgressView): string {
-  if (view.hostsWithoutCertificate?.includes(host)) return " (no certificate yet: see davit certificate ls)";
+  if (view.hostsWithoutCertificate?.includes(host)) return " (no certificate yet: see `davit certificate ls`)";
   if (service.maintenance === true) return " (in maintenance)";
   return "";
 }

@@ -2,6 +2,7 @@
 
 import type { DataRollbackPlanView, DataRollbackView } from "#contract/services/data-rollbacks.ts";
 import type { ServiceView } from "#contract/services/services.ts";
+import { inOneLine } from "#core/base/commands-in-text.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { formatUtcMinute } from "#core/base/format-time.ts";
 import { optionalField } from "#core/base/optional-field.ts";
@@ -45,7 +46,7 @@ export async function rollBackWithData(context: CliContext, name: string, flags:
     const request = { name, body: { ...body, backup: plan.rollback.backup } };
     await consent.send((options) => client("POST /v1/stacks/{name}/data-rollback", request, options));
   }
-  if (flags.detach) return printInfo(context, `to follow it, run davit stack rollback ${name} --data again`);
+  if (flags.detach) return printInfo(context, `to follow it, run \`davit stack rollback ${name} --data\` again`);
   const rollback = await waitForData(context, name);
   if (rollback !== undefined) await waitForServices(context, rollback, flags);
 }
@@ -75,7 +76,7 @@ async function waitForData(context: CliContext, name: string): Promise<DataRollb
   const client = await context.client();
   const rollback = await waitForOperation(context, {
     operation: "the rollback",
-    progressCommand: `davit stack rollback ${name} --data`,
+    progressCommand: `\`davit stack rollback ${name} --data\``,
     read: () => client("GET /v1/stacks/{name}/data-rollback", { name }),
     isDone: ({ stage }) => !(stage in STAGE_TEXTS),
     describe: ({ stage, message }) => {
@@ -105,13 +106,16 @@ async function waitForServices(context: CliContext, rollback: DataRollbackView, 
       "conflict",
       `${lost.join(", ")} did not go back, because it or its node was removed or replaced meanwhile`,
       {
-        hint: "see davit volume ls",
+        hint: "see `davit volume ls`",
       },
     );
   const stopped = services.filter((service) => service.stopped === true).map(({ name }) => name);
-  if (stopped.length > 0) printInfo(context, `stopped services stay stopped: davit start ${stopped.join(" ")}`);
+  if (stopped.length > 0) printInfo(context, `stopped services stay stopped: \`davit start ${stopped.join(" ")}\``);
   if (!isDetached(context) && !services.every(isServerlessFunction))
-    printInfo(context, "to stay on this version, correct the Compose file too: the next davit deploy applies it again");
+    printInfo(
+      context,
+      "to stay on this version, correct the Compose file too: the next `davit deploy` applies it again",
+    );
 }
 
 function describeKeptData({ items }: DataRollbackView, services: readonly ServiceView[]): readonly string[] {
@@ -134,8 +138,8 @@ function describeKeptData({ items }: DataRollbackView, services: readonly Servic
   const isFunction = services.every(isServerlessFunction);
   const steps =
     byHand.length === 0 && !isFunction
-      ? [[...commands, "davit deploy"].join(" && ")]
-      : [commands.join(" && "), ...byHand, isFunction ? "deploy the newer code again" : "davit deploy"];
+      ? [inOneLine([...commands, "davit deploy"])]
+      : [inOneLine(commands), ...byHand, isFunction ? "deploy the newer code again" : "`davit deploy`"];
   return [
     `the newer data is kept as ${kept.map(({ keptAs }) => keptAs).join(", ")}`,
     `to return to the newer data, run: ${steps.filter((step) => step !== "").join("; then ")}`,

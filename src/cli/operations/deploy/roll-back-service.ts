@@ -19,7 +19,7 @@ export async function rollBackService(context: CliContext, flags: RollbackFlags,
   if (isJobMode(service.mode) && service.stack !== undefined)
     printInfo(
       context,
-      `warning: services that wait for this job keep their new version; davit stack rollback ${service.stack} rolls them back too`,
+      `warning: services that wait for this job keep their new version; \`davit stack rollback ${service.stack}\` rolls them back too`,
     );
   await waitUnlessDetached(context, [withExpectedVersion(service)], flags);
 }

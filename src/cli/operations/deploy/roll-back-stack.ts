@@ -34,7 +34,7 @@ export async function returnToGoodDeployment(context: CliContext, name: string, 
     rollbackCommand: false,
   });
   if (!services.every(isServerlessFunction))
-    printInfo(context, "correct the Compose file too: the next davit deploy applies it again");
+    printInfo(context, "correct the Compose file too: the next `davit deploy` applies it again");
 }
 
 function describeTarget(

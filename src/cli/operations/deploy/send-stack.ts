@@ -144,7 +144,7 @@ async function queryOf(
       "not_supported",
       `the coordinator would remove ${kept.join(", ")}, whose profile is not active`,
       {
-        hint: "add --profile, or run davit upgrade",
+        hint: "add --profile, or run `davit upgrade`",
       },
     );
   printInfo(context, `${kept.join(", ")}: left as deployed, without an active profile`);

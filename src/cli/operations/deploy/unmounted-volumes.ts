@@ -22,7 +22,7 @@ export async function findImageVolumeDangers(
     const isKept = mount === undefined || (mount.kind === "volume" && isImageVolumeName(mount.volume));
     if (isKept || !tiesService) return [];
     const message = `${service}: the data that its running tasks have in ${path} is not copied to the new mount; it stays in a Docker volume on their nodes`;
-    const hint = `to keep the data, save it first with davit cp ${service}:${path} and copy it back afterwards`;
+    const hint = `to keep the data, save it first with \`davit cp ${service}:${path}\` and copy it back afterwards`;
     return [{ kind: "data_left_behind", subject: service, message, hint }];
   });
 }

@@ -118,7 +118,7 @@ function checkDigests(
         "conflict",
         `${name} would keep its older image: docker push printed no digest for ${image}`,
         {
-          hint: "run davit deploy --pull, or give each build a new tag",
+          hint: "run `davit deploy --pull`, or give each build a new tag",
         },
       );
   }
@@ -218,7 +218,7 @@ function checkBuild(spec: BuildSpec, isStored: boolean): void {
     throw new DavitError(
       "conflict",
       `cannot build ${service}: the cluster stores ${image}, and would use that instead of the registry's`,
-      { hint: `run davit image rm ${image}, then try again` },
+      { hint: `run \`davit image rm ${image}\`, then try again` },
     );
   for (const secret of spec.secrets) {
     if ("file" in secret ? existsSync(secret.file) : secret.value !== undefined) continue;

@@ -55,7 +55,7 @@ export async function* streamDockerSave({ cwd, env }: CliContext, image: string)
     const reason = await failure;
     if (reason !== undefined)
       throw new DavitError("engine_failed", reason, {
-        hint: "check the name with docker image ls, or push an archive: davit image push FILE.tar",
+        hint: "check the name with `docker image ls`, or push an archive: `davit image push FILE.tar`",
       });
   } finally {
     child.kill();

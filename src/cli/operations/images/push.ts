@@ -46,7 +46,7 @@ async function uploadImages(
     if (context.readStdinBytes !== undefined)
       return await uploadArchive(context, "standard input", context.readStdinBytes(), options);
     throw new DavitError("invalid_input", "cannot read an image: standard input is a terminal", {
-      hint: "pipe an archive in: docker save NAME | davit image push -",
+      hint: "pipe an archive in: `docker save NAME | davit image push -`",
     });
   }
   if (!ARCHIVE_PATH_PATTERN.test(source)) return await uploadLocalImage(context, source, options);
@@ -101,7 +101,7 @@ async function uploadLocalImage(
 ): Promise<readonly UploadedImage[]> {
   if (!isImageName(image))
     throw new DavitError("invalid_input", `'${image}' is not the name of an image`, {
-      hint: `docker image ls lists the names. For a file, write ./${image}`,
+      hint: `\`docker image ls\` lists the names. For a file, write ./${image}`,
     });
   if (IMAGE_ID_PATTERN.test(image) || image.includes("@"))
     return await uploadArchive(context, image, streamDockerSave(context, image), options);
@@ -195,7 +195,7 @@ async function readImageArchive(context: CliContext, sourceName: string, read: R
     const defaultHint =
       cause.code === "storage_failed"
         ? "set TMPDIR to a folder with room for the uncompressed image"
-        : "write the archive with docker save -o FILE.tar NAME; docker export and PowerShell's '>' redirection write other formats";
+        : "write the archive with `docker save -o FILE.tar NAME`; docker export and PowerShell's '>' redirection write other formats";
     throw new DavitError(cause.code, `cannot read ${sourceName}: ${cause.message}`, {
       hint: cause.hint ?? defaultHint,
       cause,

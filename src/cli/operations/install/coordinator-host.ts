@@ -51,8 +51,8 @@ async function openHost(
     }
     case "socket":
       if (process.getuid?.() !== 0)
-        throw new DavitError("forbidden", "davit upgrade needs root on the coordinator's machine", {
-          hint: "run sudo davit upgrade",
+        throw new DavitError("forbidden", "`davit upgrade` needs root on the coordinator's machine", {
+          hint: "run `sudo davit upgrade`",
         });
       return { shell: LOCAL_SHELL, socketPath: address.path };
   }
@@ -180,7 +180,7 @@ async function execOrThrow(
     "internal",
     `cannot ${action} on ${shell.target}: ${result.stderr.trim() || `exit code ${result.exitCode}`}`,
     {
-      hint: "see the coordinator's log on that machine (journalctl -u davit), then run the same command again",
+      hint: "see the coordinator's log on that machine (`journalctl -u davit`), then run the same command again",
     },
   );
 }

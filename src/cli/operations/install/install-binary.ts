@@ -32,7 +32,7 @@ export function installBinary(context: CliContext): string {
       "in_use",
       "cannot install this binary: the coordinator on this machine belongs to the Debian package davit",
       {
-        hint: "install the package of this version with apt. Or remove the package first (apt remove davit): the data stays",
+        hint: "install the package of this version with apt. Or remove the package first (`apt remove davit`): the data stays",
       },
     );
   const path =
@@ -95,6 +95,6 @@ export function removeInstalledBinaries(context: CliContext, unitText: string): 
 export function checkIsBuiltBinary(command: string): void {
   if (!import.meta.url.startsWith("file:///$bunfs/"))
     throw new DavitError("not_supported", "cannot install davit: this is not a built binary", {
-      hint: `build it (npm run build), then run dist/davit-linux-… ${command}`,
+      hint: `build it (\`npm run build\`), then run dist/davit-linux-… ${command}`,
     });
 }

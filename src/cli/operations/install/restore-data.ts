@@ -41,7 +41,7 @@ function renderPreview(
     ...(nodesWithNewerBackup.length === 0
       ? []
       : [
-          `newer copies of the state are on ${nodesWithNewerBackup.join(", ")}. To use one, run davit restore --from user@node`,
+          `newer copies of the state are on ${nodesWithNewerBackup.join(", ")}. To use one, run \`davit restore --from user@node\``,
         ]),
   ].join("\n");
 }

@@ -87,7 +87,7 @@ export function systemctl(...args: string[]): void {
     execFileSync("systemctl", args, { stdio: ["ignore", "pipe", "pipe"] });
   } catch (error) {
     throw new DavitError("internal", `systemctl ${args.join(" ")}: ${reasonOf(error)}`, {
-      hint: "see its log: journalctl -u davit",
+      hint: "see its log: `journalctl -u davit`",
       cause: error,
     });
   }
@@ -124,7 +124,7 @@ export async function waitUntilReady(
   });
   if (error === undefined) return view;
   throw new DavitError("timeout", `the coordinator was started, but does not answer: ${reasonOf(error)}`, {
-    hint: "see its log: journalctl -u davit",
+    hint: "see its log: `journalctl -u davit`",
     cause: error,
   });
 }

@@ -127,7 +127,7 @@ export function standbyOptions(
     });
   const notes = Object.entries(skipped).map(
     (option) =>
-      `skipped ${option.join(" ")}, because this machine lacks that address. Set one there with davit install`,
+      `skipped ${option.join(" ")}, because this machine lacks that address. Set one there with \`davit install\``,
   );
   return { flags, notes };
 }

@@ -126,7 +126,7 @@ export async function readCompose(
     `${formatProblemCount(problems)} in ${files.length === 0 ? "the Compose file" : files.map((file) => (file === "-" ? "stdin" : file)).join(", ")}`,
     {
       details: problems.map(toErrorDetail),
-      hint: "davit help compose describes all keys. Nothing was changed",
+      hint: "`davit help compose` describes all keys. Nothing was changed",
     },
   );
 }

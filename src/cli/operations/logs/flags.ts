@@ -56,7 +56,7 @@ export const LOG_ALIASES = { ...ACCESS_LOG_ALIASES, i: "ignoreCase", a: "all" } 
 
 /** Help text shared by all commands that show the logs of containers. */
 export const HISTORY_HELP =
-  "With --since, --until, --grep, --task, --attempt or --all, it reads all logs that the nodes keep: earlier attempts, replaced versions, earlier runs of jobs, and sleeping or removed services. davit log-retention shows how long they are kept.";
+  "With --since, --until, --grep, --task, --attempt or --all, it reads all logs that the nodes keep: earlier attempts, replaced versions, earlier runs of jobs, and sleeping or removed services. `davit log-retention` shows how long they are kept.";
 
 /** Whether the flags make the coordinator read all logs that the nodes keep. */
 export function readsHistory({ all, since, until, grep, task, attempt }: LogFlags): boolean {

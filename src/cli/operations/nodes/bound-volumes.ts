@@ -68,12 +68,12 @@ export async function printAffectedData(context: CliContext, node: NodeView): Pr
   for (const { name: volume } of last)
     printInfo(
       context,
-      `warning: the second copy on ${name} may be all that is left of ${volume}, whose current data is gone or on a node that is down. Before you retire the host, save it with davit volume promote ${volume} and davit volume move`,
+      `warning: the second copy on ${name} may be all that is left of ${volume}, whose current data is gone or on a node that is down. Before you retire the host, save it with \`davit volume promote ${volume}\` and \`davit volume move\``,
     );
   if (copies.length > 0)
     printInfo(
       context,
-      `${name} has the second copy of ${namesOf(copies)}: davit makes a new one on another node, and davit status reports a problem if no node can take the copy`,
+      `${name} has the second copy of ${namesOf(copies)}: davit makes a new one on another node, and \`davit status\` reports a problem if no node can take the copy`,
     );
   const { withBackups, unused } = await findIdleData(context, node);
   if (withBackups.length > 0)
@@ -85,13 +85,13 @@ export async function printAffectedData(context: CliContext, node: NodeView): Pr
     if (copy?.at !== undefined)
       printInfo(
         context,
-        `${name} has the current data of ${volume}, which no service uses. Save it with davit volume move. If the host is lost, davit volume promote ${volume} uses the second copy on ${copy.node}`,
+        `${name} has the current data of ${volume}, which no service uses. Save it with \`davit volume move\`. If the host is lost, \`davit volume promote ${volume}\` uses the second copy on ${copy.node}`,
       );
   const withoutCopy = unused.filter(({ copy }) => copy?.at === undefined);
   if (withoutCopy.length > 0)
     printInfo(
       context,
-      `${name} has the only data of ${namesOf(withoutCopy)}, which no service uses. Before you retire the host, save it with davit volume move or davit volume export`,
+      `${name} has the only data of ${namesOf(withoutCopy)}, which no service uses. Before you retire the host, save it with \`davit volume move\` or \`davit volume export\``,
     );
   const services = await findMovingServices(context, node);
   const bound = (await findBoundVolumes(context, node)).flatMap((volume) => volume.services);

@@ -23,7 +23,7 @@ export async function checkPair(
       endpoint: to.meshEndpoint,
       verdict: "bad",
       problem: `${from.name} could not be asked: ${error.message}`,
-      wayOut: error.hint ?? `see davit node ls, and \`journalctl -u davit-agent\` on ${from.name}`,
+      wayOut: error.hint ?? `see \`davit node ls\`, and \`journalctl -u davit-agent\` on ${from.name}`,
       loss: 1,
       mtu: 0,
       carriesFullPackets: false,

@@ -33,5 +33,5 @@ export async function findPromotionDangers(client: DavitClient, { id, name }: Na
 
 function uncheckedDanger(kind: Danger["kind"], subject: string, question: string): Danger {
   const message = `the coordinator is too old to check whether ${question}`;
-  return { kind, subject, message, hint: "run davit upgrade first" };
+  return { kind, subject, message, hint: "run `davit upgrade` first" };
 }

@@ -41,7 +41,7 @@ export async function askToTrustHostKeys(context: CliContext, keys: readonly New
   const rows = [...new Map(keys.map(({ host, type, fingerprint }) => [host, [host, type, fingerprint]])).values()];
   const isSingleHost = rows.length === 1;
   const question = [
-    `${isSingleHost ? "This host is" : "These hosts are"} new. To check the key, run this on ${isSingleHost ? "the host" : "each host"}: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub`,
+    `${isSingleHost ? "This host is" : "These hosts are"} new. To check the key, run this on ${isSingleHost ? "the host" : "each host"}: \`ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub\``,
     renderTable(["HOST", "KEY TYPE", "FINGERPRINT"], rows, tableWidth(context)),
     isSingleHost ? "Accept this host key?" : "Accept all these host keys?",
   ];

@@ -314,7 +314,7 @@ async function findExistingMember(
   if (!(hasAddress(node, request) || isLoopback(request.host) || isPublicAddress)) return undefined;
   if (node.presence !== "lost") return node;
   throw new DavitError("unavailable", `the host is already node ${node.name}, but that node is lost: ${node.message}`, {
-    hint: "davit status shows what to do",
+    hint: "`davit status` shows what to do",
   });
 }
 

@@ -46,7 +46,7 @@ export class JoinPrompts {
   }
 
   async #askIfClusterIsGone(request: JoinRequest, error: DavitError): Promise<JoinRequest | undefined> {
-    const question = `${error.message}\nIf only its coordinator is lost, answer no, and bring it back with davit restore --from user@host: a new cluster lacks the secrets and the generated password of the volume backups.\nIs that cluster gone for good? If you answer yes, its containers on the host are removed, and its volumes stay.`;
+    const question = `${error.message}\nIf only its coordinator is lost, answer no, and bring it back with \`davit restore --from user@host\`: a new cluster lacks the secrets and the generated password of the volume backups.\nIs that cluster gone for good? If you answer yes, its containers on the host are removed, and its volumes stay.`;
     return (await askYesNo(this.#context, question)) ? { ...request, takeOver: true } : undefined;
   }
 

@@ -18,7 +18,7 @@ import { EXIT } from "../../base/exit-codes.ts";
 
 /** The agent waits two seconds for its gateways, and may wait for Docker. */
 const ANSWER_TIMEOUT_MS = 20_000;
-const AGENT_HINT = "see systemctl status davit-agent and journalctl -u davit-agent";
+const AGENT_HINT = "see `systemctl status davit-agent` and journalctl -u davit-agent";
 
 export type LocalNode = { readonly name: string; readonly runtimeDir: string };
 
@@ -27,7 +27,7 @@ export class NoLocalCoordinatorError extends DavitError {
 
   constructor(nodeName: string) {
     super("unavailable", `this machine is the node ${nodeName}, and davit finds no coordinator here`, {
-      hint: "run the command on the coordinator's machine, or set DAVIT_HOST. sudo davit status shows whether this node is connected",
+      hint: "run the command on the coordinator's machine, or set DAVIT_HOST. `sudo davit status` shows whether this node is connected",
     });
     this.nodeName = nodeName;
   }
@@ -94,7 +94,7 @@ async function askAgent<Answer>(
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code === "EACCES" || (process.getuid?.() !== 0 && !existsSync(socketPath)))
       throw new DavitError("forbidden", `cannot ask the agent of the node ${name}: only root may`, {
-        hint: "run sudo davit status",
+        hint: "run `sudo davit status`",
       });
     throw new DavitError("unavailable", `the agent of the node ${name} does not answer: ${reasonOf(cause)}`, {
       hint: AGENT_HINT,
@@ -137,7 +137,7 @@ function renderLocalStatus(name: string, status: LocalStatus): string {
 
 function renderWaitingVolumes(node: string, volumes: readonly WaitingVolume[] = []): readonly string[] {
   const lines = volumes.map(({ name, service, reason, canUse }) => {
-    const remedy = `\n  if no other node has used the volume since, run: sudo davit volume use ${name} --node ${node}`;
+    const remedy = `\n  if no other node has used the volume since, run: \`sudo davit volume use ${name} --node ${node}\``;
     return `${service} ${reason}${canUse ? remedy : ""}`;
   });
   return [...new Set(lines)];
@@ -145,6 +145,6 @@ function renderWaitingVolumes(node: string, volumes: readonly WaitingVolume[] = 
 
 function adviceFor(name: string, status: LocalStatus): string {
   if (isCutOff(status))
-    return `check this site's internet connection, and that it allows outgoing UDP to the gateways. If they were replaced or this node was removed, run davit node invite ${name} on the coordinator's machine, and davit join here`;
-  return "check that this machine's SSH server and the coordinator are running. On the coordinator's machine, davit node ls shows why it does not connect";
+    return `check this site's internet connection, and that it allows outgoing UDP to the gateways. If they were replaced or this node was removed, run \`davit node invite ${name}\` on the coordinator's machine, and \`davit join\` here`;
+  return "check that this machine's SSH server and the coordinator are running. On the coordinator's machine, `davit node ls` shows why it does not connect";
 }

@@ -56,7 +56,7 @@ export async function approveReplacement(
   await printConsequences(context, old, request);
   printInfo(
     context,
-    `${key.host} has the host key ${key.type} ${key.fingerprint}. To check it, run this on the host: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub`,
+    `${key.host} has the host key ${key.type} ${key.fingerprint}. To check it, run this on the host: \`ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub\``,
   );
   if (!context.canPrompt)
     throw new DavitError("already_exists", `cannot replace ${old.name} without a confirmation`, {
@@ -79,14 +79,15 @@ export async function printConsequences(context: CliContext, old: NodeView, requ
   const lines = [
     `${name} (${old.address}) is ${old.presence}. The host at ${request.host} gets its name, labels and roles.`,
     (standby ?? lostStandby?.node) === name && "It becomes the standby, and gets all keys of the cluster.",
-    old.availability !== "active" && `Like the old node, it takes no tasks until you run davit node activate ${name}.`,
+    old.availability !== "active" &&
+      `Like the old node, it takes no tasks until you run \`davit node activate ${name}\`.`,
     "Lost with the old system, which must stay off:",
-    loss("the data of", current, ". Its services wait, and davit status names the copies and backups that are left"),
+    loss("the data of", current, ". Its services wait, and `davit status` names the copies and backups that are left"),
     loss("copies of", copies),
     loss("the backups of", (await findIdleData(context, old)).withBackups),
     old.keptVolumes !== undefined && `  - the old data of the removed volumes ${old.keptVolumes.join(", ")}`,
     "  - its logs, and what services wrote to folders of the host",
-    !isAtSameAddress && "  - what davit node update has set with --endpoint, --gateway and --generic",
+    !isAtSameAddress && "  - what `davit node update` has set with --endpoint, --gateway and --generic",
     isAtSameAddress && `If davit is still installed there as ${name}, nothing is lost: it only gets the host key.`,
   ];
   for (const line of lines) if (line !== false) printInfo(context, line);
@@ -131,7 +132,7 @@ async function reinstallStandby(context: CliContext, node: string): Promise<void
     throw new DavitError(code, `${node} was replaced, but its standby is not ready`, {
       kind,
       details: [{ message, ...(hint !== undefined && { hint }) }, ...details],
-      hint: `to continue: davit standby add ${node}`,
+      hint: `to continue: \`davit standby add ${node}\``,
       cause: error,
     });
   }

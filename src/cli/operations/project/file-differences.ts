@@ -24,7 +24,7 @@ export async function findUndeclaredVolumes(
   const stack = await loadAllProfiles(context, flags);
   if (stack === undefined)
     throw new DavitError("invalid_input", "cannot tell which volumes to delete: the Compose file has errors", {
-      hint: `davit stack config --profile '*' shows them. To delete all volumes of the stack: davit stack rm --volumes ${volumes[0]?.stack}`,
+      hint: `\`davit stack config --profile '*'\` shows them. To delete all volumes of the stack: \`davit stack rm --volumes ${volumes[0]?.stack}\``,
     });
   const isDeclared = ({ name, folder, replica }: VolumeView): boolean => {
     const declaredName = replica === undefined ? name : name.replace(/\.\d+$/, "");

@@ -41,7 +41,7 @@ export function findFunction(functions: readonly FunctionView[], ref: string): F
   const found = functions.find(({ name, service }) => name === ref || service.name === ref);
   if (found !== undefined) return found;
   throw new DavitError("not_found", `there is no function '${ref}'`, {
-    hint: "list the functions: davit function ls",
+    hint: "list the functions: `davit function ls`",
   });
 }
 

@@ -99,7 +99,8 @@ export async function findFolderDangers(
   const difference = findProjectDifference(deployed, folder, spec && outlineOf(spec));
   if (difference === undefined || (isLikelyEdit(difference) && !(flags.volumes === true && deployed.hasData)))
     return [];
-  const remedy = difference === "rewritten" ? `run davit stack rm --volumes ${stack}` : howToName(stack, shortNames);
+  const remedy =
+    difference === "rewritten" ? `run \`davit stack rm --volumes ${stack}\`` : howToName(stack, shortNames);
   const message = `stack ${stack} ${describe(difference, deployed)}`;
   return [{ kind: "other_project", subject: stack, message, hint: `if you mean that stack, ${remedy}` }];
 }

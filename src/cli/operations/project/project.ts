@@ -55,7 +55,7 @@ export async function requireProject(context: CliContext, flags: ProjectFlags): 
   const stack = await findProject(context, flags);
   if (stack !== undefined) return stack;
   throw new DavitError("invalid_input", "there is no Compose file in this directory or its parents", {
-    hint: "change to the project's directory, or name the stack with --project-name; davit stack ls lists the stacks",
+    hint: "change to the project's directory, or name the stack with --project-name; `davit stack ls` lists the stacks",
   });
 }
 
@@ -96,7 +96,7 @@ function shortName({ name, stack }: ServiceView): string {
 
 function notDeployedError(stack: string): DavitError {
   return new DavitError("not_found", `stack ${stack} is not deployed`, {
-    hint: "davit deploy deploys it. If it has another name, use --project-name. A confined token sees only its own stacks, which davit stack ls lists",
+    hint: "`davit deploy` deploys it. If it has another name, use --project-name. A confined token sees only its own stacks, which `davit stack ls` lists",
   });
 }
 
@@ -107,20 +107,20 @@ function unknownServiceError(
 ): DavitError {
   if (stack === undefined)
     return new DavitError("not_found", `there is no service '${name}'`, {
-      hint: "short names work in the project's directory, or with --project-name; davit service ls lists the full names",
+      hint: "short names work in the project's directory, or with --project-name; `davit service ls` lists the full names",
     });
   if (stackServices.length === 0) return notDeployedError(stack);
   const [, serviceName, slotOrNode] = /^([^.]+)\.(.+)$/.exec(name) ?? [];
   const owner = stackServices.find((service) => [service.name, shortName(service)].includes(serviceName ?? ""));
   if (owner !== undefined)
     return new DavitError("not_found", `'${name}' names a task, but this command takes a service`, {
-      hint: `for one task, use davit service exec ${owner.name}.${slotOrNode} COMMAND, or davit service logs ${owner.name}.${slotOrNode}`,
+      hint: `for one task, use \`davit service exec ${owner.name}.${slotOrNode} COMMAND\`, or \`davit service logs ${owner.name}.${slotOrNode}\``,
     });
   const names = stackServices.map(shortName);
   const closest = closestMatch(name, names);
   return new DavitError(
     "not_found",
     `stack ${stack} has no service '${name}'${closest === undefined ? "" : `; did you mean ${closest}?`}`,
-    { hint: `its services are ${names.join(", ")}. A new service must be deployed first, with davit deploy` },
+    { hint: `its services are ${names.join(", ")}. A new service must be deployed first, with \`davit deploy\`` },
   );
 }

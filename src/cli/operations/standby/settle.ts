@@ -48,7 +48,7 @@ export async function waitUntilSettled(
   if (view === undefined) return;
   print(context, renderStandby(view));
   if (!isSettled(view))
-    throw notCompleteError(operation, view, "davit keeps trying. See journalctl -u davit on both machines");
+    throw notCompleteError(operation, view, "davit keeps trying. See `journalctl -u davit` on both machines");
 }
 
 /**
@@ -58,7 +58,7 @@ export async function waitUntilSettled(
 export function explainBrokenConnection(error: unknown): never {
   if (!(error instanceof NoAnswerError)) throw error;
   throw new DavitError(error.code, error.message, {
-    hint: "davit standby ls shows the result. This command stops the standby, so send it to the primary's address only",
+    hint: "`davit standby ls` shows the result. This command stops the standby, so send it to the primary's address only",
     cause: error,
   });
 }
@@ -66,8 +66,8 @@ export function explainBrokenConnection(error: unknown): never {
 export function renderStandby(view: StandbyView): string {
   const { state, problem, unreachedByStandby: unreached } = view;
   if (state === "none" && view.lostStandby !== undefined)
-    return `there is no standby since ${view.lostStandby.node} has failed; add one with davit standby add NODE, or run davit standby accept`;
-  if (state === "none") return "there is no standby; add one with davit standby add NODE";
+    return `there is no standby since ${view.lostStandby.node} has failed; add one with \`davit standby add NODE\`, or run \`davit standby accept\``;
+  if (state === "none") return "there is no standby; add one with `davit standby add NODE`";
   const rows = (["primary", "standby", "witness"] as const).map((role) => [role, view[role] ?? "-"]);
   const headings = {
     protected: "protected: any one machine may fail",
@@ -78,11 +78,11 @@ export function renderStandby(view: StandbyView): string {
     renderTable(["ROLE", "NODE"], rows),
     "",
     problem === undefined ? headings[state] : `${headings[state]}: ${problem.message}`,
-    ...(problem?.command === undefined ? [] : [`  ${problem.command}`]),
+    ...(problem?.command === undefined ? [] : [`  \`${problem.command}\``]),
     ...(unreached.length === 0
       ? []
       : [
-          `warning: the standby cannot log in to ${unreached.join(", ")}, and could not manage tasks there. Let the firewall admit SSH from ${view.standby}, or correct the address with davit node update NODE --address HOST`,
+          `warning: the standby cannot log in to ${unreached.join(", ")}, and could not manage tasks there. Let the firewall admit SSH from ${view.standby}, or correct the address with \`davit node update NODE --address HOST\``,
         ]),
   ].join("\n");
 }

@@ -29,7 +29,7 @@ export async function waitForPair(
   let lastCopyingMs = context.nowMs();
   return await waitForOperation(context, {
     operation,
-    progressCommand: "davit standby ls",
+    progressCommand: "`davit standby ls`",
     read,
     isDone: (view) => {
       if (view.problem?.kind === "copying") lastCopyingMs = context.nowMs();

@@ -37,7 +37,7 @@ export async function waitForDeletions(
     isDone: (deletions) => deletions.every(({ nodes }) => nodes.every(({ message }) => message !== "")),
     timeoutMs,
     operation: "the deletion",
-    progressCommand: "davit volume ls",
+    progressCommand: "`davit volume ls`",
   });
   for (const line of renderDeletions(remainingDeletions ?? [])) printInfo(context, line);
 }

@@ -56,7 +56,7 @@ async function readKey({ cwd, env }: CliContext, file: string): Promise<string> 
   const parsed = (await import("ssh2")).utils.parseKey(text);
   if (text.startsWith("-----BEGIN ENCRYPTED") || (parsed instanceof Error && /passphrase/i.test(parsed.message)))
     throw new DavitError("invalid_input", `${file} has a passphrase, which nobody could enter at night`, {
-      hint: "make a key for the backups alone: ssh-keygen -t ed25519 -N '' -f backup_key",
+      hint: "make a key for the backups alone: `ssh-keygen -t ed25519 -N '' -f backup_key`",
     });
   return text;
 }

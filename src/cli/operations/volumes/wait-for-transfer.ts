@@ -32,7 +32,10 @@ export async function waitForData(
   flags: TransferWaitFlags,
 ): Promise<boolean> {
   if (flags.detach) {
-    printResult(context, `${name}: this continues in the background; davit volume inspect ${name} shows the progress`);
+    printResult(
+      context,
+      `${name}: this continues in the background; \`davit volume inspect ${name}\` shows the progress`,
+    );
     return false;
   }
   const client = await context.client();
@@ -45,7 +48,7 @@ export async function waitForData(
     describe: (volume) => describeTransfer(volume, inactiveServices),
     timeoutMs: flags.timeout ?? Infinity,
     operation: "the transfer",
-    progressCommand: `davit volume inspect ${name}`,
+    progressCommand: `\`davit volume inspect ${name}\``,
   });
   if (transferred === undefined) return false;
   const { transfer } = transferred;
@@ -71,8 +74,8 @@ type TransferView = NonNullable<VolumeView["transfer"]>;
 
 function timeoutError(name: string, { from, message }: TransferView, timeoutMs: number): DavitError {
   const subject = `the ${from === undefined ? "replacement" : "move"} of ${name}`;
-  const cancelHint = from === undefined ? "" : `. To cancel it: davit volume move ${name} ${from}`;
-  const hint = `it continues in the background; davit volume ls shows its state${cancelHint}`;
+  const cancelHint = from === undefined ? "" : `. To cancel it: \`davit volume move ${name} ${from}\``;
+  const hint = `it continues in the background; \`davit volume ls\` shows its state${cancelHint}`;
   const reason = message === undefined ? "" : `; the last try failed: ${message}`;
   return new DavitError("timeout", `${subject} has not finished after ${formatDuration(timeoutMs)}${reason}`, { hint });
 }
@@ -105,7 +108,7 @@ export async function printTransferOutcome(
     if (event.subject.id === id && types.includes(event.type)) lastEvent = event;
   if (lastEvent?.type === "volume.transfer_ended")
     throw new DavitError("conflict", lastEvent.message, {
-      hint: "davit volume ls shows which data the volume's services use",
+      hint: "`davit volume ls` shows which data the volume's services use",
     });
   printResult(context, lastEvent?.message ?? "done");
 }

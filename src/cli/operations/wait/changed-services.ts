@@ -13,6 +13,6 @@ export async function servicesAfterChange(
 ): Promise<readonly ServiceView[]> {
   const client = await context.client();
   return await client("GET /v1/services", { stack }).catch((error: unknown) => {
-    throw withOperationNote(error, { operation, progressCommand: `davit stack ps ${stack}` });
+    throw withOperationNote(error, { operation, progressCommand: `\`davit stack ps ${stack}\`` });
   });
 }

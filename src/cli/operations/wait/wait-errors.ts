@@ -12,13 +12,13 @@ type RollbackCommand = string | false | undefined;
 
 /** The maximum number of failed tasks that an error lists per service. They usually fail for the same reason. */
 const MAX_LISTED_FAILURES = 5;
-const UNSCHEDULABLE_HINT = "the service's tasks start as soon as a node can run them; davit status shows what to do";
+const UNSCHEDULABLE_HINT = "the service's tasks start as soon as a node can run them; `davit status` shows what to do";
 
 export function timeoutError(timeoutMs: number, lastProgress: readonly ProgressView[]): DavitError {
   const pendingServices = lastProgress.filter((service) => !service.done);
   const onlyRoutesRemain = pendingServices.every(({ state }) => state === "converged");
   const names = pendingServices.map(({ service }) => service).join(" ");
-  const command = onlyRoutesRemain ? "davit status" : `davit service ps ${names}`;
+  const command = onlyRoutesRemain ? "`davit status`" : `\`davit service ps ${names}\``;
   const summary = pendingServices.map((service) => `${service.service}: ${service.message}`).join("; ");
   return new DavitError(
     "timeout",
@@ -51,7 +51,7 @@ export function findFailure(
   const { service: name } = first;
   if (!isUnschedulable && others.length === 0 && first.result === "cancelled")
     return new DavitError("rollout_failed", `${name}: ${first.message}`, {
-      hint: `davit job run ${name} starts a new run`,
+      hint: `\`davit job run ${name}\` starts a new run`,
     });
   return new DavitError(
     isUnschedulable ? "unplaceable" : "rollout_failed",
@@ -81,7 +81,7 @@ export function checkRoutesServed(progress: readonly ProgressView[]): void {
     "rollout_failed",
     `the stack is deployed, but no node serves the routes of ${names.join(", ")}`,
     {
-      hint: "davit status says why, such as another program on port 80, unless all nodes have the label davit.ingress=off. The routes work as soon as the cause is gone",
+      hint: "`davit status` says why, such as another program on port 80, unless all nodes have the label davit.ingress=off. The routes work as soon as the cause is gone",
     },
   );
 }
@@ -103,7 +103,7 @@ function failureHint(service: ProgressView, rollback: string): string {
   const hasNoLogs =
     failedTasks.length === 0 ? failedUpdate !== undefined : failedTasks.every(({ state }) => state === "rejected");
   const taskFlag = undoneTask === undefined ? "" : ` --task ${undoneTask.id.slice(0, 12)}`;
-  const logs = hasNoLogs && undoneTask === undefined ? "" : `davit service logs ${name}${taskFlag} and `;
+  const logs = hasNoLogs && undoneTask === undefined ? "" : `\`davit service logs ${name}${taskFlag}\` and `;
   const culprit = [undoneTask, ...tasks].some(
     (task) => task?.failureCause === "health_check" && task.probeAnswer !== undefined,
   )
@@ -122,14 +122,14 @@ function dataHint({ dataRollback, message }: ProgressView): string {
 function rollbackHint(first: ProgressView, others: readonly ProgressView[], command: RollbackCommand): string {
   const { service: name, tasks, state, failedUpdate } = first;
   if (command === false) return "";
-  if (first.deployment?.rollbackCommand !== undefined) return `, or run ${first.deployment.rollbackCommand}`;
+  if (first.deployment?.rollbackCommand !== undefined) return `, or run \`${first.deployment.rollbackCommand}\``;
   if (failedUpdate?.updatedServices.length === 0) return "";
-  if (command !== undefined) return `, or run ${command}`;
+  if (command !== undefined) return `, or run \`${command}\``;
   // A first deployment has no version to roll back to, and an automatic rollback has already happened.
   const isFirstVersion = tasks.length > 0 && tasks.every(({ specVersion }) => specVersion === 1);
   // The rollback of a dependency alone would not undo the change of the services that wait for it.
   const isAwaited = others.some(({ failedDependency }) => failedDependency === name);
-  return state === "rolled_back" || isFirstVersion || isAwaited ? "" : `, or run davit service rollback ${name}`;
+  return state === "rolled_back" || isFirstVersion || isAwaited ? "" : `, or run \`davit service rollback ${name}\``;
 }
 
 function failureDetails(service: ProgressView, isListed: (task: TaskView) => boolean): readonly ErrorDetail[] {

@@ -233,7 +233,7 @@ async function requireExpectedVersions(context: CliContext, services: readonly A
     throw new DavitError(
       "conflict",
       `${name} does not run version ${expected?.version}: ${change} while this command waited`,
-      { hint: "davit events shows the later change. If your change is still wanted, run the command again" },
+      { hint: "`davit events` shows the later change. If your change is still wanted, run the command again" },
     );
   }
 }
@@ -266,7 +266,7 @@ async function followProgress(
   onProgress: (progress: readonly ProgressView[]) => void,
 ): Promise<void> {
   const ids = services.map(({ id }) => id);
-  const progressCommand = ["davit service ps", ...services.map(({ name }) => name)].join(" ");
+  const progressCommand = `\`davit service ps ${services.map(({ name }) => name).join(" ")}\``;
   const outage = new OutageTracker(context, { operation: "the change", progressCommand }, (line) =>
     printer.printLine(line),
   );
@@ -317,7 +317,7 @@ function withServiceName(view: ProgressView, services: readonly AwaitedService[]
 
 function reportInterrupted(context: CliContext, lastProgress: readonly ProgressView[]): void {
   const names = lastProgress.filter((service) => !service.done).map((service) => service.service);
-  reportDetached(context, { operation: "the change", progressCommand: ["davit service ps", ...names].join(" ") });
+  reportDetached(context, { operation: "the change", progressCommand: `\`davit service ps ${names.join(" ")}\`` });
 }
 
 /**
@@ -337,9 +337,9 @@ function isMonitoredUpdate({ state, tasks }: ProgressView): boolean {
 }
 
 function promotionHint(service: string): string {
-  return `To continue, run davit rollout promote ${service}; to return to the old version, davit rollout abort ${service}`;
+  return `To continue, run \`davit rollout promote ${service}\`; to return to the old version, \`davit rollout abort ${service}\``;
 }
 
 function oldTasksHint(service: string): string {
-  return `To return to the old tasks, run davit rollout abort ${service}; to remove them now, davit rollout promote ${service}`;
+  return `To return to the old tasks, run \`davit rollout abort ${service}\`; to remove them now, \`davit rollout promote ${service}\``;
 }

@@ -113,7 +113,11 @@ function refuse({ view, clock }: ForwarderInput, socket: Socket, origin: Request
   socket.once("close", () => timer.cancel());
   socket.once("data", (head: Buffer) => {
     if (origin !== "owner")
-      return respondUnavailable(socket, "no primary coordinator answers", "run sudo davit standby ls on this machine");
+      return respondUnavailable(
+        socket,
+        "no primary coordinator answers",
+        "run `sudo davit standby ls` on this machine",
+      );
     const current = view();
     const problem = current.problem ?? { kind: "forwarding", message: cause ?? "the primary is starting" };
     if (/^GET \/v1\/standby[ ?]/.test(head.toString("latin1", 0, 32)))
@@ -130,7 +134,7 @@ function refuse({ view, clock }: ForwarderInput, socket: Socket, origin: Request
 function respondUnavailable(
   socket: Socket,
   message: string,
-  hint = "try again; davit standby ls shows both coordinators",
+  hint = "try again; `davit standby ls` shows both coordinators",
 ): void {
   send(
     socket,

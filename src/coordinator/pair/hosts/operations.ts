@@ -180,14 +180,14 @@ function checkRoles({ world, machine }: StandbyOperationsInput, node: Node, witn
     throw addError(
       "not_supported",
       "the coordinator does not run as the service davit.service, so nothing would restart it",
-      "run davit backup, stop this coordinator, then run sudo davit install and sudo davit restore FILE",
+      "run `davit backup`, stop this coordinator, then run `sudo davit install` and `sudo davit restore FILE`",
     );
   const primary = state.node.get(machine.nodeId() ?? "");
   if (primary === undefined)
     throw addError(
       "conflict",
       "the coordinator's machine is not a node, so the standby could not reach it",
-      "add it with davit node add, at an address that the other nodes reach. To keep tasks off it, use davit node drain",
+      "add it with `davit node add`, at an address that the other nodes reach. To keep tasks off it, use `davit node drain`",
     );
   if (node.id === primary.id) throw addError("invalid_input", "the primary runs there", "name another node");
   if (witness?.id === primary.id || witness?.id === node.id)
@@ -199,8 +199,9 @@ function checkRoles({ world, machine }: StandbyOperationsInput, node: Node, witn
         `${name} is an edge node, which may be cut off or stolen`,
         "name a node of the main site",
       );
-    if (presence.get(id) !== "ready") throw addError("unavailable", `${name} does not answer`, "see davit node ls");
-    if (hasOutdatedAgent(state, id)) throw addError("conflict", `the agent of ${name} is too old`, "run davit upgrade");
+    if (presence.get(id) !== "ready") throw addError("unavailable", `${name} does not answer`, "see `davit node ls`");
+    if (hasOutdatedAgent(state, id))
+      throw addError("conflict", `the agent of ${name} is too old`, "run `davit upgrade`");
   }
   return primary;
 }
@@ -213,7 +214,7 @@ async function checkBinary(input: StandbyOperationsInput, node: Node): Promise<v
   throw new DavitError(
     "conflict",
     `cannot add a standby on ${node.name}: its agent is not the coordinator's build of davit ${packageJson.version}`,
-    { hint: "run davit upgrade" },
+    { hint: "run `davit upgrade`" },
   );
 }
 
@@ -252,8 +253,8 @@ async function removeStandby(input: StandbyOperationsInput, node: Node, report: 
     throw new DavitError("not_found", `cannot remove the standby on ${node.name}: it has none`, {
       hint:
         pairRecord?.primary === node.id
-          ? "it has the primary. Run davit standby switch first"
-          : "davit standby ls shows the roles",
+          ? "it has the primary. Run `davit standby switch` first"
+          : "`davit standby ls` shows the roles",
     });
   await continueAlone(input, node, report);
   const removal: StandbyRemoval = { pair: pairRecord.id };
@@ -269,7 +270,7 @@ async function removeStandby(input: StandbyOperationsInput, node: Node, report: 
     report({ ...progress, state: "done", elapsedMs: input.clock.bootMs() - startedMs });
   } catch (error) {
     skip(
-      `its data and keys are still there, but it cannot take over: ${reasonOf(error)}. When the machine is back, run sudo davit standby ls there. Only if it still waits as a member of this pair, run systemctl disable --now davit and delete its data directory`,
+      `its data and keys are still there, but it cannot take over: ${reasonOf(error)}. When the machine is back, run \`sudo davit standby ls\` there. Only if it still waits as a member of this pair, run \`systemctl disable --now davit\` and delete its data directory`,
     );
   }
 }

@@ -16,12 +16,12 @@ export async function preparePairRecordUpdate(
   const { row: pairRecord } = await store.head();
   if (pairRecord === undefined && isTakeover === true)
     throw new DavitError("conflict", `cannot take over: the data in ${dataDir} is not that of a primary or a standby`, {
-      hint: "to make the nodes accept this coordinator, run davit restore",
+      hint: "to make the nodes accept this coordinator, run `davit restore`",
     });
   if (pairRecord === undefined) return () => Promise.resolve();
   if (backup !== undefined) return () => store.putPairRecord(undefined);
   if (isTakeover === true) return () => forceTakeover(store);
   throw new DavitError("conflict", `cannot restore: the data in ${dataDir} is that of a primary or a standby`, {
-    hint: "to let this machine continue alone, run sudo davit takeover",
+    hint: "to let this machine continue alone, run `sudo davit takeover`",
   });
 }

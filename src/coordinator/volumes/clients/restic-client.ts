@@ -395,8 +395,8 @@ async function findSnapshot(
   throw new DavitError(
     "not_found",
     snapshotRef === "latest"
-      ? `each backup is marked as incomplete, because a file could not be read or another step failed. To restore one anyway: davit volume restore ${sourceVolumeName} --snapshot ${snapshots.at(-1)?.id}`
-      : `the repository has no backup ${snapshotRef} of ${sourceVolumeName}: see davit volume snapshots ${sourceVolumeName}`,
+      ? `each backup is marked as incomplete, because a file could not be read or another step failed. To restore one anyway: \`davit volume restore ${sourceVolumeName} --snapshot ${snapshots.at(-1)?.id}\``
+      : `the repository has no backup ${snapshotRef} of ${sourceVolumeName}: see \`davit volume snapshots ${sourceVolumeName}\``,
   );
 }
 
@@ -418,16 +418,16 @@ function lastBackupOf(
   if (own !== undefined)
     throw new DavitError(
       "conflict",
-      `the repository's newest backup, ${newest.id}, is not the last one that davit made of this volume, so it may be from another cluster. To restore the volume's own: davit volume restore ${sourceVolumeName} --snapshot ${own.id}. To restore the other one, name it with --snapshot`,
+      `the repository's newest backup, ${newest.id}, is not the last one that davit made of this volume, so it may be from another cluster. To restore the volume's own: \`davit volume restore ${sourceVolumeName} --snapshot ${own.id}\`. To restore the other one, name it with --snapshot`,
     );
   const { otherRepository } = lastBackup;
   if (otherRepository !== undefined)
     throw new DavitError(
       "not_found",
-      `the last backup, ${lastBackup.snapshot}, is in ${otherRepository}. To restore it: davit volume restore ${sourceVolumeName} --from ${otherRepository}. To restore an older one from the present repository: davit volume restore ${sourceVolumeName} --snapshot ${newest.id}`,
+      `the last backup, ${lastBackup.snapshot}, is in ${otherRepository}. To restore it: \`davit volume restore ${sourceVolumeName} --from ${otherRepository}\`. To restore an older one from the present repository: \`davit volume restore ${sourceVolumeName} --snapshot ${newest.id}\``,
     );
   throw new DavitError(
     "not_found",
-    `the last backup, ${lastBackup.snapshot}, is gone from the repository. Make a new backup if the volume has its data. To restore the newest one that is left${newest.atMs > lastBackup.atMs ? ", which may be from another cluster" : ""}: davit volume restore ${sourceVolumeName} --snapshot ${newest.id}`,
+    `the last backup, ${lastBackup.snapshot}, is gone from the repository. Make a new backup if the volume has its data. To restore the newest one that is left${newest.atMs > lastBackup.atMs ? ", which may be from another cluster" : ""}: \`davit volume restore ${sourceVolumeName} --snapshot ${newest.id}\``,
   );
 }

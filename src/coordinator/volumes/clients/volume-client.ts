@@ -154,7 +154,7 @@ async function importArchive(
     const message = `${reasonOf(cause)}. The previous data was deleted to make space, so the volume is empty`;
     throw new DavitError(code, message, {
       kind: "previous_data_deleted",
-      hint: "remove the cause and import again. davit status shows how to get the old data back from a second copy or a backup",
+      hint: "remove the cause and import again. `davit status` shows how to get the old data back from a second copy or a backup",
       cause,
     });
   }

@@ -60,7 +60,7 @@ export async function findMissingVolumes(
   if (inventory !== undefined)
     return names.filter((name) => !inventory.has(name) || (also && inventory.get(name)?.isEmpty));
   throw new DavitError("not_supported", `the agent of ${node.name} is too old to list volumes`, {
-    hint: "run davit upgrade, then try again",
+    hint: "run `davit upgrade`, then try again",
   });
 }
 

@@ -76,9 +76,9 @@ export function missingDataError(
   goneFolder?: string,
 ): string | undefined {
   if (goneFolder !== undefined)
-    return `${goneFolder} on ${data.node} has lost its files, so its last backup stays. Mount its disk, or see davit status`;
+    return `${goneFolder} on ${data.node} has lost its files, so its last backup stays. Mount its disk, or see \`davit status\``;
   if (data.kind !== "volume" && (previous?.bytes ?? 0) === 0) return undefined;
-  return `${data.name} is gone from ${data.node}. Bring it back, or run davit backup --exclude ${data.name}`;
+  return `${data.name} is gone from ${data.node}. Bring it back, or run \`davit backup --exclude ${data.name}\``;
 }
 
 /** An emptied volume may be a cache, so it is saved. But its last full backup stays until it has grown again. */
@@ -91,7 +91,7 @@ export function heldAfter(previous: SavedData | undefined, bytes: number, isForc
 export function heldNote({ name, bytes, held }: SavedData): readonly string[] {
   if (held === undefined) return [];
   return [
-    `${name} has shrunk from ${formatBytes(held.bytes)} to ${formatBytes(bytes)}, so its backup ${held.snapshot} stays. If that is right, end this with davit backup --force`,
+    `${name} has shrunk from ${formatBytes(held.bytes)} to ${formatBytes(bytes)}, so its backup ${held.snapshot} stays. If that is right, end this with \`davit backup --force\``,
   ];
 }
 

@@ -24,8 +24,8 @@ export function chooseSnapshot<One extends Candidate>(
     throw new DavitError("not_found", `there are no backups of ${label}`, {
       hint:
         volume === undefined
-          ? "only a backup of the whole cluster can have it, and confined tokens cannot read those. See davit backup --help"
-          : `to look in another repository: davit volume snapshots ${label} --from PLACE`,
+          ? "only a backup of the whole cluster can have it, and confined tokens cannot read those. See `davit backup --help`"
+          : `to look in another repository: \`davit volume snapshots ${label} --from PLACE\``,
     });
   const matches =
     requested === "latest"
@@ -78,10 +78,10 @@ export function chooseFileReader(
     throw new DavitError(
       "not_supported",
       `the backups are on the edge node ${reader.name}, which does not get their password, so it cannot read single files`,
-      { hint: "restore the backup as a new volume: davit volume restore NEW --from PLACE --from-volume VOLUME" },
+      { hint: "restore the backup as a new volume: `davit volume restore NEW --from PLACE --from-volume VOLUME`" },
     );
   if (!hasOutdatedAgent(state, reader.id)) return reader;
   throw new DavitError("not_supported", `the agent of ${reader.name} is too old to read single files of a backup`, {
-    hint: "run davit upgrade, then try again",
+    hint: "run `davit upgrade`, then try again",
   });
 }

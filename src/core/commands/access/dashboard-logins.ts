@@ -33,7 +33,7 @@ export function createInvitation(
     const host = dashboardOf(state)?.host;
     if (host === undefined)
       throw new DavitError("conflict", `${errorPrefix}: the dashboard is disabled`, {
-        hint: "run davit dashboard enable HOST first",
+        hint: "run `davit dashboard enable HOST` first",
       });
     const expiresAtMs = Math.min(token.expiresAtMs, nowMs + lifetimeS * 1_000);
     const event = eventOf("token.invited", token, `invitation link created for token ${token.name}`);

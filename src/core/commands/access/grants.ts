@@ -56,7 +56,7 @@ function absentGrantError(state: State, stack: string, grant: string): DavitErro
   return new DavitError("not_found", `cannot remove ${grant.slice(0, 80)}: ${stack} ${reason}`, {
     hint:
       covering === undefined
-        ? "list the grants: davit grant ls"
+        ? "list the grants: `davit grant ls`"
         : "add narrower grants for what should stay, then remove that one",
   });
 }

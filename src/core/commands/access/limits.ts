@@ -96,7 +96,7 @@ function checkGrowth(state: State, scope: string | undefined, next: Partial<Stac
     throw refusal(
       `${formatAmount("specifications", next.history ?? 0)} of stored versions`,
       formatAmount("specifications", historyLimit),
-      "remove services with large earlier versions, or unused images. An admin raises this limit together with --specifications of davit limits",
+      "remove services with large earlier versions, or unused images. An admin raises this limit together with --specifications of `davit limits`",
     );
 }
 

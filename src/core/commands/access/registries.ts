@@ -61,7 +61,7 @@ export function removeRegistryLogin(host: string): Command<RegistryLogin> {
     const existing = state.registryLogin.get(id);
     if (existing === undefined)
       throw new DavitError("not_found", `cannot log out: there is no login to ${id}`, {
-        hint: "list the logins: davit registry ls",
+        hint: "list the logins: `davit registry ls`",
       });
     const changeSet = new ChangeSet();
     changeSet.remove("registryLogin", existing);

@@ -49,12 +49,12 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean, stack?: s
       throw new DavitError("conflict", `cannot create secret ${name}: it belongs to stack ${existing.stack}`, {
         hint:
           existing.isCreatedByCommand === true
-            ? `to change its value: davit secret create --stack ${existing.stack} --replace ${name}; or choose another name`
+            ? `to change its value: \`davit secret create --stack ${existing.stack} --replace ${name}\`; or choose another name`
             : "change the file, variable or command that the Compose file reads it from, and deploy the stack; or choose another name",
       });
     if (existing !== undefined && !replace)
       throw new DavitError("already_exists", `cannot create secret ${name}: it exists`, {
-        hint: `to change its value and update the services that use it: davit secret create ${stack === undefined ? "" : `--stack ${stack} `}--replace ${name}`,
+        hint: `to change its value and update the services that use it: \`davit secret create ${stack === undefined ? "" : `--stack ${stack} `}--replace ${name}\``,
       });
     const encryptedVolumes = [...state.volume.values()].filter((volume) =>
       hasBackupsEncryptedWith(state, volume, name),

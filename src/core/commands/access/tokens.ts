@@ -39,12 +39,12 @@ export function createToken(request: TokenRequest): Command<UserToken> {
     }
     if (activeTokens.some((token) => token.name === request.name)) {
       throw new DavitError("already_exists", `${prefix}: a token with this name exists`, {
-        hint: `revoke it first (davit token revoke '${request.name}'), or choose another name`,
+        hint: `revoke it first (\`davit token revoke '${request.name}'\`), or choose another name`,
       });
     }
     if (activeTokens.length >= MAX_TOKENS)
       throw new DavitError("too_large", `${prefix}: there are ${activeTokens.length} tokens already`, {
-        hint: "revoke tokens that are not used: davit token ls",
+        hint: "revoke tokens that are not used: `davit token ls`",
       });
     const { name, role, stack, confined = false } = request;
     const record = changeSet.create("userToken", {

@@ -16,7 +16,7 @@ import { repositoryCheckFailure } from "./repository-checks.ts";
 
 export function obstacleRemedy(state: State, volume: Volume): string | undefined {
   const [secret] = missingBackupSecrets(state, volume);
-  if (secret !== undefined) return `Run davit secret create ${quoteWord(secret)}.`;
+  if (secret !== undefined) return `Run \`davit secret create ${quoteWord(secret)}\`.`;
   const repository = parseRepository(volume.backup?.repository ?? "");
   if (repository?.kind === "node" && ![...state.node.values()].some(({ name }) => name === repository.node))
     return addRepositoryNodeRemedy(repository.node);
@@ -25,7 +25,7 @@ export function obstacleRemedy(state: State, volume: Volume): string | undefined
   if (message === undefined) return undefined;
   if (repositoryCheck?.hasEarlierBackups === true) return refusalRemedy(state, volume, { ...repositoryCheck, message });
   return lastBackup?.absence?.kind === "repository_gone" && usedSettings?.repository === volume.backup?.repository
-    ? `To start again without the earlier backups, run davit volume backup ${volume.name} --force.`
+    ? `To start again without the earlier backups, run \`davit volume backup ${volume.name} --force\`.`
     : undefined;
 }
 
@@ -35,13 +35,13 @@ export function warningRemedy(state: State, volume: Volume): string | undefined 
   const { name, backup } = volume;
   if (newerBackup !== undefined && newerBackup.repository !== repositoryOf(volume, record))
     return backup === undefined
-      ? `Run davit volume backup ${name} --to ${quoteWord(newerBackup.repository)}.`
+      ? `Run \`davit volume backup ${name} --to ${quoteWord(newerBackup.repository)}\`.`
       : "Deploy the stack's newest Compose file again.";
   const [hold] = reportedHoldsOf(record);
   if (hold?.cause === "data_loss")
-    return `If data is missing, run davit volume restore ${name} --snapshot ${hold.snapshot}; the current data then stays as old data.`;
+    return `If data is missing, run \`davit volume restore ${name} --snapshot ${hold.snapshot}\`; the current data then stays as old data.`;
   return hold?.cause === "unconfirmed"
-    ? `If keep: ${JSON.stringify(backup?.keep ?? {})} may apply to all its backups, run davit volume backup ${name} --force.`
+    ? `If keep: ${JSON.stringify(backup?.keep ?? {})} may apply to all its backups, run \`davit volume backup ${name} --force\`.`
     : undefined;
 }
 
@@ -63,7 +63,7 @@ function refusalRemedy(state: State, volume: Volume, failure: BackupFailureText)
   if (isOtherRepository && failure.hasEarlierBackups === true && ownsRepository(record, used))
     return "Choose another repository.";
   const from = isOtherRepository ? ` --from ${quoteWord(repository)}` : "";
-  return `If the volume lacks its data, run davit volume restore ${volume.name}${from}; the current data then stays as old data.`;
+  return `If the volume lacks its data, run \`davit volume restore ${volume.name}${from}\`; the current data then stays as old data.`;
 }
 
 /** Leaves out `--delete-previous`, because the volume may have been written to since. */
@@ -79,5 +79,5 @@ export function restoreCommand(
     ["--from-volume", source?.volume === name ? undefined : source?.volume],
     ["--password-secret", source?.isOfCluster === true ? undefined : source?.password],
   ].flatMap(([flag, value]) => (value === undefined ? [] : `${flag} ${quoteWord(value)}`));
-  return ["davit volume restore", name, ...flags, ...loginFlags(source ?? {})].join(" ");
+  return `\`davit volume restore ${[name, ...flags, ...loginFlags(source ?? {})].join(" ")}\``;
 }

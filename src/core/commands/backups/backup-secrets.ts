@@ -28,7 +28,7 @@ export function ensureDefaultPassword(state: State, value: SecretValue, context:
       "not_found",
       `the secret ${PASSWORD_SECRET} is missing, but the backups of ${encryptedVolume.name} are encrypted with it`,
       {
-        hint: `create it again with its old value: davit secret create ${PASSWORD_SECRET}`,
+        hint: `create it again with its old value: \`davit secret create ${PASSWORD_SECRET}\``,
       },
     );
   const changeSet = new ChangeSet();
@@ -84,11 +84,13 @@ export function backupSecrets(
     Object.entries(secretByVariable).map(([variable, name]) => {
       const value = state.secretValue.get(findSecretByName(state, name)?.value ?? "");
       if (value !== undefined) return [variable, decrypt(value.sealed)];
-      const generator = volumeByName(state, volume.name) ? `davit volume backup ${volume.name}` : "A volume's backup";
+      const generator = volumeByName(state, volume.name)
+        ? `\`davit volume backup ${volume.name}\``
+        : "A volume's backup";
       const advice =
         name === PASSWORD_SECRET
-          ? `${generator} generates it, for the first backup and after a restore of the coordinator. For the backups of an earlier cluster, give its recovery key or their password to davit secret create ${name}`
-          : `Create it: davit secret create ${name}`;
+          ? `${generator} generates it, for the first backup and after a restore of the coordinator. For the backups of an earlier cluster, give its recovery key or their password to \`davit secret create ${name}\``
+          : `Create it: \`davit secret create ${name}\``;
       throw new DavitError(
         "not_found",
         `the backups of ${volume.name} need the secret ${name}, which does not exist. ${advice}`,

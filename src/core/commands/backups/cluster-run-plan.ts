@@ -99,7 +99,7 @@ function dataObstacle(world: World, { name, node, nodeId, volume }: ClusterData)
 export function nodeObstacle({ state, presence }: World, { id, name }: Node): Obstacle | undefined {
   if (presence.get(id) === "lost") return fail(`${name} is lost`);
   if (presence.get(id) !== "ready") return wait(`${name} does not answer`);
-  return hasOutdatedAgent(state, id) ? fail(`the agent of ${name} is too old: run davit upgrade`) : undefined;
+  return hasOutdatedAgent(state, id) ? fail(`the agent of ${name} is too old: run \`davit upgrade\``) : undefined;
 }
 
 /**

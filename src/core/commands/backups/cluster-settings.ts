@@ -43,7 +43,7 @@ function requireBackup(state: State): ClusterBackup {
   const backup = clusterBackupOf(state);
   if (backup !== undefined) return backup;
   throw new DavitError("not_found", "the cluster has no repository for its backups", {
-    hint: "name one: davit backup --to REPOSITORY. To save only the coordinator's state: davit backup FILE",
+    hint: "name one: `davit backup --to REPOSITORY`. To save only the coordinator's state: `davit backup FILE`",
   });
 }
 

@@ -185,13 +185,13 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   // backups of outdated data could push good ones out of the repository.
   const blockReason = volumeBlockReason(state, volume);
   if (blockReason !== undefined && run.kind === "backup")
-    return { kind: "wait", reason: `${blockReason.reason} (davit status says what to do)` };
+    return { kind: "wait", reason: `${blockReason.reason} (\`davit status\` says what to do)` };
   const transferReason = "a transfer of its data is in progress";
   if (mustWaitForTransfer(world, record.id, [nodeId])) return { kind: "wait", reason: transferReason };
   // A restore cannot run during a transfer. If it waited as long as the transfer, it would block the scheduled backups.
   if (run.kind === "restore" && transferOf(state, record.id) !== undefined) return fail(transferReason);
   if (run.kind === "backup" && isDataMissing(pin))
-    return fail("its data is gone from its node: davit status shows how to get it back");
+    return fail("its data is gone from its node: `davit status` shows how to get it back");
   const readiness =
     run.kind === "backup" || run.source === undefined
       ? repositoryReadiness(world, record, nodeId, run.kind === "backup" ? "write" : "read")
@@ -200,7 +200,7 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   const outdatedNode = readiness.kind === "proceed" ? outdatedNodeOf(state, readiness) : undefined;
   return outdatedNode === undefined
     ? readiness
-    : fail(`the agent of ${outdatedNode.name} is too old for this: run davit upgrade`);
+    : fail(`the agent of ${outdatedNode.name} is too old for this: run \`davit upgrade\``);
 }
 
 /** Returns the volume's node or the repository's node if its agent is too old to run backup operations. */

@@ -16,5 +16,5 @@ export function mayBeOtherStacksBackups(state: State, { name, stack }: Volume, f
 /** Returns the failure's message, or another one if that advises to restore or displace what may be another stack's. */
 export function describeBackupFailure(state: State, volume: Volume | undefined, failure: BackupFailureText): string {
   if (volume === undefined || !mayBeOtherStacksBackups(state, volume, failure)) return failure.message;
-  return `the volume is new to davit, but its repository has backups of an earlier volume named ${volume.name}. They may be another stack's, and ${volume.stack} has or had a confined token. Give the volume another name. If ${volume.stack} may have that data, an admin can run davit grant add ${volume.stack} volume=${volume.name}`;
+  return `the volume is new to davit, but its repository has backups of an earlier volume named ${volume.name}. They may be another stack's, and ${volume.stack} has or had a confined token. Give the volume another name. If ${volume.stack} may have that data, an admin can run \`davit grant add ${volume.stack} volume=${volume.name}\``;
 }

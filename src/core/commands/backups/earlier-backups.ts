@@ -57,7 +57,7 @@ export function describeEarlierBackups(
 function restoreSteps(state: State, source: BackupSource, existing = PASSWORD_SECRET): string {
   const creations = [...new Set([source.password, ...secretNamesOf(source)])]
     .filter((name) => name !== existing && findSecretByName(state, name) === undefined)
-    .map((name) => `davit secret create ${quoteWord(name)}`);
+    .map((name) => `\`davit secret create ${quoteWord(name)}\``);
   const { password, ...withDefaultPassword } = source;
   const restore = restoreCommand(
     state,
@@ -71,5 +71,5 @@ function restoreSteps(state: State, source: BackupSource, existing = PASSWORD_SE
 function stepsWithOldKey(state: State, source: BackupSource): string {
   const password = findSecretByName(state, source.password) === undefined ? source.password : "earlier_recovery_key";
   const steps = restoreSteps(state, { ...source, password }, password);
-  return `give the earlier cluster's recovery key to davit secret create ${quoteWord(password)}, then run ${steps}`;
+  return `give the earlier cluster's recovery key to \`davit secret create ${quoteWord(password)}\`, then run ${steps}`;
 }

@@ -78,7 +78,7 @@ function describeFailure({ service, reason, lastOutput }: FailedStart, history: 
 
 function describeStarts({ files, starts }: VerifyResult): string {
   if (files === 0) return "no program was tried, because the backup is empty";
-  if (starts === undefined) return "no program was tried, because the node's agent is too old: run davit upgrade";
+  if (starts === undefined) return "no program was tried, because the node's agent is too old: run `davit upgrade`";
   if (starts.length === 0) return "no program was tried, because no running service writes to the volume";
   return starts.map(describeStart).join("; ");
 }

@@ -59,7 +59,7 @@ export function backUpVolume(input: BackUpInput): Command<Volume> {
     const prefix = `cannot back up ${volume.name}`;
     if (hasOnlyStaleOrReplicaData(state, volume, node.id))
       throw new DavitError("conflict", `${prefix}: ${node.name} has only old data or the second copy`, {
-        hint: `leave out --node. To save that copy: davit volume export ${volume.name} --node ${node.name}`,
+        hint: `leave out --node. To save that copy: \`davit volume export ${volume.name} --node ${node.name}\``,
       });
     if (repository !== undefined && parseRepository(repository) === undefined)
       throw new DavitError("invalid_input", `${prefix}: '${repository}' is not a valid backup repository`, {
@@ -78,8 +78,8 @@ export function backUpVolume(input: BackUpInput): Command<Volume> {
       throw new DavitError("conflict", `${prefix}: it has no backup repository`, {
         hint:
           clusterBackupOf(state) === undefined
-            ? `name a repository: davit volume backup ${volume.name} --to NODE:/PATH`
-            : "to back it up with the whole cluster, run davit backup",
+            ? `name a repository: \`davit volume backup ${volume.name} --to NODE:/PATH\``
+            : "to back it up with the whole cluster, run `davit backup`",
       });
     return requestRun(
       withRepository(volume, before, { ...input, repository: place }),
@@ -134,7 +134,7 @@ function checkHasOtherBackup(volume: Volume, record: VolumeBackup): void {
       : `its only backup is in ${backup.repository}, which is not set as its repository`;
   const to = repository === undefined ? ` --to ${backup?.repository ?? "NODE:/PATH"}` : "";
   throw new DavitError("conflict", `cannot try a restore of ${volume.name}: ${reason}`, {
-    hint: `make one: davit volume backup ${volume.name}${to}`,
+    hint: `make one: \`davit volume backup ${volume.name}${to}\``,
   });
 }
 
@@ -189,11 +189,11 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
     const before = backupRecordOf(state, volume.id);
     if (!/^(latest|[0-9a-f]{4,64})$/.test(snapshot))
       throw new DavitError("invalid_input", `${prefix}: '${snapshot.slice(0, 80)}' is not a backup ID`, {
-        hint: `see them: davit volume snapshots ${volume.name}`,
+        hint: `see them: \`davit volume snapshots ${volume.name}\``,
       });
     if (source === undefined && repositoryOf(withLastUsedBackupSettings(volume, before), before) === undefined)
       throw new DavitError("conflict", `${prefix}: davit knows no backups of it`, {
-        hint: `if a repository has some, name it: davit volume restore ${volume.name} --from PLACE`,
+        hint: `if a repository has some, name it: \`davit volume restore ${volume.name} --from PLACE\``,
       });
     const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef).id;
     const [primaryNodeId = "", ...otherNodeIds] = dataNodesOf(state.volumePin.get(volume.id));
@@ -202,7 +202,7 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
         "unavailable",
         `${prefix}: ${state.node.get(primaryNodeId)?.name ?? "its node"} does not answer`,
         {
-          hint: `restore it to another node: davit volume restore ${volume.name} --node NODE`,
+          hint: `restore it to another node: \`davit volume restore ${volume.name} --node NODE\``,
         },
       );
     const importInput = { ref: volume.id, node, worldOf };
@@ -252,7 +252,7 @@ function nothingToCancelError(state: State, { id, name }: Volume): DavitError {
       ? "none is under way"
       : "its new data has arrived, and is being put in place";
   return new DavitError("conflict", `cannot cancel a restore of ${name}: ${reason}`, {
-    hint: `after a restore, davit volume ls lists the old data as ${name}.replaced-ID, and davit volume use brings it back`,
+    hint: `after a restore, \`davit volume ls\` lists the old data as ${name}.replaced-ID, and \`davit volume use\` brings it back`,
   });
 }
 
@@ -301,7 +301,7 @@ function requestRun(
         hint:
           activeRun.kind === "restore"
             ? restoreInProgressHint(volume.name)
-            : `wait until it finishes: davit volume inspect ${volume.name}`,
+            : `wait until it finishes: \`davit volume inspect ${volume.name}\``,
       });
   }
   const overtakesBackup = activeRun?.kind === "backup" && run.snapshot === "latest" && run.source === undefined;

@@ -54,10 +54,10 @@ function suggestNames(ref: string, names: readonly string[]): readonly string[] 
 
 /** Returns the CLI command that lists records of a kind. */
 function listCommandFor(noun: string): string {
-  if (noun === "task") return "davit ps --all";
-  if (noun === "config" || noun === "network") return `davit docker ${noun} ls`;
-  if (noun === "removed node") return "davit node ls";
-  return `davit ${noun} ls`;
+  if (noun === "task") return "`davit ps --all`";
+  if (noun === "config" || noun === "network") return `\`davit docker ${noun} ls\``;
+  if (noun === "removed node") return "`davit node ls`";
+  return `\`davit ${noun} ls\``;
 }
 
 function ambiguousError(noun: string, ref: string, candidates: readonly Named[]): DavitError {

@@ -39,6 +39,6 @@ export function checkWithinBounds(action: string, { name, autoscale }: ServiceSp
   throw new DavitError(
     "conflict",
     `cannot ${action} to ${replicas} replicas: it scales with its load, from ${clampToBounds(autoscale, 0)} to ${autoscale.max}`,
-    { hint: replicas === 0 ? `run davit stop ${name}` : "change min or max in x-davit.scale, and deploy it" },
+    { hint: replicas === 0 ? `run \`davit stop ${name}\`` : "change min or max in x-davit.scale, and deploy it" },
   );
 }

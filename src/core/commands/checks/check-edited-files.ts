@@ -8,7 +8,7 @@ import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
 import type { Service } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 
-const REMEDY = "restore the previous files and run davit deploy";
+const REMEDY = "restore the previous files and run `davit deploy`";
 
 /** Throws `conflict` if the last deployment of these services made no version, so that an earlier one would be undone. */
 export function checkEditedFiles(state: State, name: string, services: readonly Service[]): void {
@@ -18,7 +18,7 @@ export function checkEditedFiles(state: State, name: string, services: readonly 
     "conflict",
     `cannot roll back ${name}: its last deployment sent ${paths}, and davit has not kept the previous files`,
     {
-      hint: `${REMEDY}. To undo an earlier deployment, choose a version with --to in davit service rollback`,
+      hint: `${REMEDY}. To undo an earlier deployment, choose a version with --to in \`davit service rollback\``,
     },
   );
 }

@@ -60,6 +60,6 @@ export function withUsableFolderSettings(
 function missingBackupGrants(scope: StackScope, volume: VolumeSpec): readonly string[] {
   return volumeViolations(scope, volume).map(
     ({ what, grant }) =>
-      `the token is confined, and the volume ${what}${grant === undefined ? "" : `. Ask an admin for: davit grant add ${scope.stack} ${renderGrants([grant])}`}`,
+      `the token is confined, and the volume ${what}${grant === undefined ? "" : `. Ask an admin for: \`davit grant add ${scope.stack} ${renderGrants([grant])}\``}`,
   );
 }

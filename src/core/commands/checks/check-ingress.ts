@@ -108,7 +108,7 @@ function wildcardError(where: string, host: string): ValidationError {
     code: "invalid_input",
     where,
     message: `ingress ${host}: a wildcard certificate needs the ACME challenge dns-01, and the coordinator has no program to set the DNS records`,
-    hint: "start the coordinator with --acme-dns-hook PROGRAM, add your own certificate (davit certificate add), or list each host name",
+    hint: "start the coordinator with --acme-dns-hook PROGRAM, add your own certificate (`davit certificate add`), or list each host name",
   };
 }
 

@@ -85,7 +85,7 @@ export function validateStackSecrets(
       code: "not_found",
       where: `secrets.${name}`,
       message: `there is no secret '${name}'${didYouMean(suggestion)}`,
-      hint: `create it: davit secret create ${isOwn ? `--stack ${stack} ${name} FILE` : name}`,
+      hint: `create it: \`davit secret create ${isOwn ? `--stack ${stack} ${name} FILE` : name}\``,
     });
   }
   return errors;
@@ -101,7 +101,7 @@ function validateNotOutdated(state: State, name: string): readonly ValidationErr
     message: "its value was changed after the backup that the coordinator was restored from",
     hint:
       missing.stack === undefined
-        ? `set it again: davit secret create --replace ${name}`
+        ? `set it again: \`davit secret create --replace ${name}\``
         : `first deploy the stack ${missing.stack}, which has the value`,
   } as const;
   return [error];

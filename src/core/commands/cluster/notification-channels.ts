@@ -25,7 +25,7 @@ export function findNotificationChannel(state: State, name: string): Notificatio
   throw new DavitError(
     "not_found",
     `there is no notification channel ${NAME_PATTERN.test(name) ? `'${name}'` : "with this name"}`,
-    { hint: "list the channels: davit notify ls" },
+    { hint: "list the channels: `davit notify ls`" },
   );
 }
 
@@ -46,7 +46,7 @@ export function addNotificationChannel(
       });
     if (!exists && state.notificationChannel.size >= MAX_CHANNELS)
       throw new DavitError("conflict", `cannot add the notification channel ${name}: the limit is ${MAX_CHANNELS}`, {
-        hint: "remove another one: davit notify rm NAME",
+        hint: "remove another one: `davit notify rm NAME`",
       });
     return channelOutcome({ ...input, id: newId(), createdAtMs: nowMs }, exists ? "replaced" : "added");
   };

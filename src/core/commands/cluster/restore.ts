@@ -48,7 +48,7 @@ export function dismissRestoreWarnings(): Command<readonly MissingItem[]> {
     const { restore, ...cluster } = clusterOf(state);
     if (restore === undefined)
       throw new DavitError("not_found", "there are no warnings of a restore to dismiss", {
-        hint: "list the cluster's problems: davit status",
+        hint: "list the cluster's problems: `davit status`",
       });
     const possiblyUsedIds = [...state.volume.values()]
       .filter((volume) => state.possiblyUsedVolume.has(volume.id) || mayHaveLostUser(state, volume))

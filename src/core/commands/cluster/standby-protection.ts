@@ -19,7 +19,7 @@ export function acceptMissingProtection({ state: pairState, problem }: StandbyVi
       return saveCluster(state, { ...clusterOf(state), acceptsMissingWitness: true });
     if (problem === undefined) throw new DavitError("conflict", "nothing to accept: the standby can take over");
     throw new DavitError("conflict", `only a missing standby or third node can be accepted, but ${problem.message}`, {
-      hint: "davit status shows how to repair that",
+      hint: "`davit status` shows how to repair that",
     });
   };
 }

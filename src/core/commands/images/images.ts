@@ -119,7 +119,7 @@ export function removeImage(selector: ImageSelector): Command<readonly StoredIma
     const images = imagesNamed(state, selector);
     if (images.length === 0)
       throw new DavitError("not_found", `there is no image '${selector.name}' in the cluster`, {
-        hint: "list the images: davit image ls",
+        hint: "list the images: `davit image ls`",
       });
     const usersOf = imageUserFinder(state);
     const changeSet = new ChangeSet();
@@ -251,7 +251,7 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
   if (image !== undefined) return withImage(spec, image);
   if (isClusterImage(container.image)) {
     const error = validationError(spec.name, `its image ${shortReference(container.image)} is not in the cluster`);
-    throwIfInvalid(action, [{ ...error, hint: "build the image and send it to the cluster: davit deploy --build" }]);
+    throwIfInvalid(action, [{ ...error, hint: "build the image and send it to the cluster: `davit deploy --build`" }]);
   }
   return spec;
 }
@@ -309,7 +309,7 @@ function imageOnlyOnNodes(
         code: "conflict",
         where: spec.name,
         message: `its image ${name} was pushed after the backup that the coordinator was restored from`,
-        hint: `send that image again: davit image push ${name}${stackFlag}, or davit deploy --build`,
+        hint: `send that image again: \`davit image push ${name}${stackFlag}\`, or \`davit deploy --build\``,
       },
     ]);
   return image;

@@ -58,7 +58,7 @@ export function removeCertificate(name: string): Command<Certificate> {
     const routeUsingCertificate = routesUsing(state, name).find(({ isExplicit }) => isExplicit);
     if (record.source !== "own")
       throw new DavitError("conflict", `cannot remove certificate ${name}: davit manages it, for ingress routes`, {
-        hint: `davit removes it when no route uses it any more. To replace it now: davit certificate renew ${quoteWord(name)}`,
+        hint: `davit removes it when no route uses it any more. To replace it now: \`davit certificate renew ${quoteWord(name)}\``,
       });
     if (routeUsingCertificate !== undefined)
       throw new DavitError(
@@ -131,10 +131,10 @@ function findCertificate(state: State, verb: string, name: string): Certificate 
   if (record !== undefined) return record;
   const suggestion = closestMatch(name, listedCertificates(state.certificate).keys());
   throw new DavitError("not_found", `there is no certificate '${name.slice(0, 80)}' to ${verb}`, {
-    hint: suggestion === undefined ? "list the certificates: davit certificate ls" : `did you mean ${suggestion}?`,
+    hint: suggestion === undefined ? "list the certificates: `davit certificate ls`" : `did you mean ${suggestion}?`,
   });
 }
 
 function commandToAdd(name: string): string {
-  return `davit certificate add ${quoteWord(name)} --cert FILE --key FILE`;
+  return `\`davit certificate add ${quoteWord(name)} --cert FILE --key FILE\``;
 }

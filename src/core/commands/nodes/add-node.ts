@@ -101,8 +101,8 @@ export function checkIsNewHost(
     if (isAtSameAddress && other.hostKey === hostKey)
       throw new DavitError("already_exists", `cannot join ${address.host}: it is already node ${other.name}`, {
         hint: hasJoinedAfterBackup
-          ? `the restored coordinator still has the host's earlier record. Remove it with davit node rm --force ${other.name}, which keeps the volumes, and add the host again`
-          : `davit node inspect ${other.name}`,
+          ? `the restored coordinator still has the host's earlier record. Remove it with \`davit node rm --force ${other.name}\`, which keeps the volumes, and add the host again`
+          : `\`davit node inspect ${other.name}\``,
       });
     if (other.name === name)
       throw new DavitError("already_exists", `cannot join ${address.host}: there is already a node '${name}'`, {
@@ -117,13 +117,13 @@ function freeSubnet(state: State): string {
   const subnet = nextSubnet(parseCidr(pool), used);
   if (subnet !== undefined) return subnet;
   throw new DavitError("conflict", `cannot join the host: the address pool ${pool} has no free subnet`, {
-    hint: "remove nodes that no longer exist: davit node rm --force NODE",
+    hint: "remove nodes that no longer exist: `davit node rm --force NODE`",
   });
 }
 
 function describeRecoveredData({ found, missing, awaitingDeletion }: ReassignedVolumeData): readonly string[] {
   const missingMessages = missing.map(
-    (name) => `it no longer has volume ${name} (davit status shows what is left of it)`,
+    (name) => `it no longer has volume ${name} (\`davit status\` shows what is left of it)`,
   );
   return [
     ...(found.length === 0 ? [] : [`it has the data of ${found.join(", ")}`]),
@@ -147,7 +147,7 @@ function describeOtherData(state: State, node: Node, data: HostData, wasNode: bo
       const consequence =
         isMountedByGlobalService(state, volume) || !hasRecordedData(state, id)
           ? "and a task there gets its data"
-          : `which davit leaves alone (to use that data instead, run 'davit volume use ${name} --node ${node.name}')`;
+          : `which davit leaves alone (to use that data instead, run \`davit volume use ${name} --node ${node.name}\`)`;
       return `it already has a Docker volume ${name}, ${consequence}`;
     })
     .sort();

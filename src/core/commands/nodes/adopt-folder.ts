@@ -18,7 +18,7 @@ export function adoptFolder(nodeRef: string, path: string): Command<Node> {
       throw new DavitError("not_found", `cannot adopt ${path} on ${node.name}: davit expects no data there`, {
         hint:
           paths.length === 0
-            ? "davit status names the folders that tasks wait for"
+            ? "`davit status` names the folders that tasks wait for"
             : `it expects data in ${paths.sort().join(", ")}`,
       });
     }

@@ -61,7 +61,7 @@ function checkNewGateway(state: State, node: Node, addressProblem: string | unde
   if (findCluster(state)?.encryption === "off")
     throw new DavitError("conflict", `${prefix}: edge nodes need WireGuard, but this cluster has --encryption off`);
   if (hasOutdatedAgent(state, node.id))
-    throw new DavitError("conflict", `${prefix}: its agent is too old`, { hint: "run davit upgrade" });
+    throw new DavitError("conflict", `${prefix}: its agent is too old`, { hint: "run `davit upgrade`" });
 }
 
 /** Throws `conflict` if the node is a gateway, and an edge node has reached no other one that is up. */
@@ -78,8 +78,8 @@ export function checkGatewayIsNotNeeded(state: State, node: Node, prefix: string
   if (names.length === 0) return;
   const advice =
     others.length === 0
-      ? "no other gateway is up. Repair one, or add a second gateway first: davit node update NODE --gateway HOST"
-      : "wait until davit site ls shows a second gateway for each site";
+      ? "no other gateway is up. Repair one, or add a second gateway first: `davit node update NODE --gateway HOST`"
+      : "wait until `davit site ls` shows a second gateway for each site";
   throw new DavitError("conflict", `${prefix}: ${names.join(", ")} reached no other gateway yet`, {
     hint: `${advice}. Or use --force, and invite those devices again that do not come back${remark}`,
   });
@@ -90,7 +90,7 @@ function patchedEdgeSettings({ name, edge }: Node, patch: NodePatch): EdgeSettin
   const prefix = `cannot update ${name}`;
   if (edge === undefined)
     throw new DavitError("invalid_input", `${prefix}: only edge nodes have a site, a lease and a bandwidth to set`, {
-      hint: "davit node invite adds an edge node",
+      hint: "`davit node invite` adds an edge node",
     });
   const { bitsPerSecond: oldBitsPerSecond, ...rest } = edge;
   const { site = edge.site, leaseMs = edge.leaseMs, bitsPerSecond = oldBitsPerSecond } = patch;

@@ -50,7 +50,7 @@ export function inviteNode(input: InviteInput): Command<NodeInvitation> {
     const others = openInvitationsOf(state, nowMs).filter((other) => other.name !== name && other.nodeId !== node?.id);
     if (others.length >= MAX_INVITATIONS)
       throw new DavitError("too_many", `${prefix}: ${MAX_INVITATIONS} devices were invited within the last hour`, {
-        hint: "wait until some of these invitations have expired, or end unused ones: davit node invite NAME --revoke",
+        hint: "wait until some of these invitations have expired, or end unused ones: `davit node invite NAME --revoke`",
       });
     const nodeId = node?.id ?? newId<"node">();
     const invitation: NodeInvitation = { ...input, site, nodeId, expiresAtMs: nowMs + INVITATION_LIFETIME_MS };
@@ -67,12 +67,12 @@ export function revokeInvitation(name: string): Command<void> {
     const invitation = openInvitationsOf(state, nowMs).find((other) => other.name === name);
     if (invitation === undefined)
       throw new DavitError("not_found", `${prefix}: there is none, or it has expired`, {
-        hint: "davit node ls lists the open invitations",
+        hint: "`davit node ls` lists the open invitations",
       });
     const { nodeId, usedBy } = invitation;
     if (usedBy !== undefined)
       throw new DavitError("conflict", `${prefix}: a device has already used it, and no other device can`, {
-        hint: `to shut that device out, run davit node rm --force ${state.node.get(nodeId)?.name ?? name}`,
+        hint: `to shut that device out, run \`davit node rm --force ${state.node.get(nodeId)?.name ?? name}\``,
       });
     const message = `the invitation of ${name} was revoked`;
     const event = eventOf("node.invitation_revoked", { id: nodeId, name }, message);
@@ -87,7 +87,7 @@ function checkEdgeNodesCanJoin(state: State, prefix: string): void {
     });
   if (gatewaysOf(state).length === 0)
     throw new DavitError("conflict", `${prefix}: the cluster has no gateway`, {
-      hint: "choose a node that the device can reach, and run davit node update NODE --gateway HOST",
+      hint: "choose a node that the device can reach, and run `davit node update NODE --gateway HOST`",
     });
 }
 
@@ -107,17 +107,17 @@ export function checkDevice(state: State, invitation: NodeInvitation, agentKey: 
   if (ownNode === invitedNode) return ownNode;
   if (ownNode !== undefined)
     throw new DavitError("already_exists", `cannot join as ${name}: this device is already node ${ownNode.name}`, {
-      hint: `to join it as ${name}, first run davit node rm ${ownNode.name}. If it is a copy of the disk of ${ownNode.name}, run /usr/local/lib/davit/remove here instead`,
+      hint: `to join it as ${name}, first run \`davit node rm ${ownNode.name}\`. If it is a copy of the disk of ${ownNode.name}, run /usr/local/lib/davit/remove here instead`,
     });
   if (usedBy !== undefined) throw alreadyUsedError(name);
   throw new DavitError("already_exists", `cannot join as ${name}: another device is that node`, {
-    hint: `if this device replaces it or was installed anew, run davit node rm --force ${name}, then invite it again`,
+    hint: `if this device replaces it or was installed anew, run \`davit node rm --force ${name}\`, then invite it again`,
   });
 }
 
 function alreadyUsedError(name: string): DavitError {
   return new DavitError("conflict", `cannot join as ${name}: another device has already used this token`, {
-    hint: "each device needs its own: run davit node invite NAME",
+    hint: "each device needs its own: run `davit node invite NAME`",
   });
 }
 

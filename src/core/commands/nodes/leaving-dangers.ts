@@ -42,7 +42,7 @@ function serviceDangers(world: World, nowMs: number, node: Node, movedVolumes?: 
   const reasons = new Map([...stopping, ...idleServicesWithoutNode(world, after, nowMs, services)]);
   const moveHint =
     movedVolumes === undefined
-      ? `move the data first: davit node drain ${node.name} --move-volumes`
+      ? `move the data first: \`davit node drain ${node.name} --move-volumes\``
       : "remove what keeps its volumes from moving";
   const stopDangers = services.flatMap((service) => {
     const partner = services.find(({ name }) => name === specOf(state, service).template.placement.with);
@@ -84,12 +84,12 @@ export function removalDangers(
           ...danger(
             deletesVolumes ? [] : volumesOnlyOn(state, node.id).filter(isInUse),
             "the current data of",
-            (name) => `move the data first, as with davit volume move ${name}`,
+            (name) => `move the data first, as with \`davit volume move ${name}\``,
           ),
           ...danger(
             deletesVolumes ? [] : volumes.filter((volume) => hasLastCopyOn(world, volume, node)),
             "the second copy, which may be all that is left of",
-            (name) => `save it first, with davit volume promote ${name} and davit volume move ${name}`,
+            (name) => `save it first, with \`davit volume promote ${name}\` and \`davit volume move ${name}\``,
           ),
           ...danger(
             volumes.filter(hasBackupsHere),
@@ -193,6 +193,8 @@ function stopDanger(state: State, service: Service, node: Node, reason: string, 
     kind: "service_stops",
     subject: name,
     message: `${name} would stop, because ${hasData ? `its data is on ${node.name}: ${places}` : reason}`,
-    hint: hasData ? dataHint : `give it another node first: davit service explain ${name} shows what each one lacks`,
+    hint: hasData
+      ? dataHint
+      : `give it another node first: \`davit service explain ${name}\` shows what each one lacks`,
   };
 }

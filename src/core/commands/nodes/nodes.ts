@@ -163,7 +163,7 @@ export function confirmDead(input: { readonly ref: string; readonly isConnected:
     if (node.confirmedDeadAtMs !== undefined && !wasDeadInBackup) return unchanged(node);
     if (input.isConnected) {
       throw new DavitError("conflict", `cannot confirm ${node.name} as dead: it is connected`, {
-        hint: `to move its tasks to other nodes: davit node drain ${node.name}`,
+        hint: `to move its tasks to other nodes: \`davit node drain ${node.name}\``,
       });
     }
     const changeSet = new ChangeSet();

@@ -48,7 +48,7 @@ export function replaceNode(oldId: NodeId, fields: NewNode, data: HostData): Com
     const pauseMessage =
       emptyData.length === 0
         ? ""
-        : `${node.name} takes no tasks yet, because these would start without their data: ${emptyData.join(", ")}. Bring back what they need, then run davit node activate ${node.name}`;
+        : `${node.name} takes no tasks yet, because these would start without their data: ${emptyData.join(", ")}. Bring back what they need, then run \`davit node activate ${node.name}\``;
     const folders = knownFoldersOn(state, node)
       .map(({ path }) => path)
       .sort();

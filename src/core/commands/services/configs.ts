@@ -130,7 +130,7 @@ function checkConfigLimits(state: State, { name, stack, data }: ConfigInput, oth
   throw new DavitError(
     "too_large",
     `cannot store config ${name}: ${owner} ${MAX_CONFIGS} configs, with ${MAX_STACK_CONFIG_BYTES / 1_048_576} MiB together`,
-    { hint: "remove configs that no service uses: davit docker config rm NAME" },
+    { hint: "remove configs that no service uses: `davit docker config rm NAME`" },
   );
 }
 

@@ -16,7 +16,7 @@ export function resolveJob(state: State, ref: string): Service {
   const service = resolveService(state, ref, "job");
   if (isJobMode(service.mode)) return service;
   throw new DavitError("conflict", `${service.name} is not a job: its mode is ${service.mode.kind}`, {
-    hint: "list the jobs: davit job ls",
+    hint: "list the jobs: `davit job ls`",
   });
 }
 
@@ -29,7 +29,7 @@ export function runJob(input: ServiceRef): Command<Service> {
     const service = findJobForUpdate(state, "run", input);
     if (service.stopped === true)
       throw new DavitError("conflict", `cannot run ${service.name}: it is stopped`, {
-        hint: `start it first: davit start ${service.name}`,
+        hint: `start it first: \`davit start ${service.name}\``,
       });
     const overlap = currentVersion(state, service).spec.job?.overlap ?? "forbid";
     const activeRun = [...state.run.values()].find((run) => run.serviceId === service.id && run.state === "running");
@@ -38,7 +38,7 @@ export function runJob(input: ServiceRef): Command<Service> {
         "conflict",
         `cannot run ${service.name}: run ${activeRun.number} is still active, and x-davit.job.overlap is 'forbid'`,
         {
-          hint: `wait until it ends (davit job history ${service.name}), or set 'overlap' to 'allow' or 'replace'`,
+          hint: `wait until it ends (\`davit job history ${service.name}\`), or set 'overlap' to 'allow' or 'replace'`,
         },
       );
     const job = service.job ?? { suspended: false, requestedRunCount: 0 };
@@ -62,7 +62,7 @@ export function cancelJobRuns(input: ServiceRef & { readonly run?: number | unde
     if (selectedRuns.length === 0) {
       const reason = input.run === undefined ? "it has no active run" : `run ${input.run} is not active`;
       throw new DavitError("conflict", `cannot cancel ${service.name}: ${reason}`, {
-        hint: `list the runs: davit job history ${service.name}`,
+        hint: `list the runs: \`davit job history ${service.name}\``,
       });
     }
     const runsToCancel = activeRuns.filter((run) => selectedRuns.includes(run) || service.runsToCancel?.includes(run));

@@ -83,7 +83,7 @@ function selectConfirmed(
     const view = views.find((move) => move.taskId === taskId && move.nodeId === nodeId);
     if (view === undefined)
       throw new DavitError("out_of_sequence", "cannot rebalance: the plan has changed since it was shown", {
-        hint: "look at the plan again: davit rebalance --dry-run",
+        hint: "look at the plan again: `davit rebalance --dry-run`",
       });
     return view;
   });

@@ -62,7 +62,7 @@ export function resumeRollout(input: ServiceRef): Command<Service> {
         "resume",
         service,
         `it is not paused, but ${formatState(rollout)}`,
-        rollout.state === "trial" ? `to go on: davit rollout promote ${service.name}` : historyHint(service),
+        rollout.state === "trial" ? `to go on: \`davit rollout promote ${service.name}\`` : historyHint(service),
       );
     if (isPausedByFailure(rollout) && completionRetryOf(state, service) === "run_again")
       return restartService(input)(state, context);
@@ -110,8 +110,8 @@ export function abortRollout(input: ServiceRef): Command<Service> {
           : `it only restarts the tasks and keeps version ${rollout.toVersion}, so there is no earlier version`;
       const hint =
         rollout.fromVersion === undefined
-          ? `remove it: davit service rm ${service.name}`
-          : `pause it: davit rollout pause ${service.name}`;
+          ? `remove it: \`davit service rm ${service.name}\``
+          : `pause it: \`davit rollout pause ${service.name}\``;
       throw rolloutConflictError("abort", service, reason, hint);
     }
     return revertToVersion(state, service, target.version, context, true);
@@ -150,7 +150,7 @@ export function promoteRollout(input: ServiceRef): Command<Service> {
         "promote",
         service,
         `its new tasks are not all healthy yet (${healthyCount})`,
-        `wait for them: davit service ps ${service.name}`,
+        `wait for them: \`davit service ps ${service.name}\``,
       );
     }
     const promotions = (rollout.handledRequests?.promotions ?? 0) + 1;
@@ -201,7 +201,9 @@ function nothingToDoError(verb: string, service: Service, rollout: Rollout): Dav
       ? "it is the first deployment, and all its tasks have already been started"
       : `there is nothing to ${verb}: it is ${formatState(rollout)}`;
   const hint =
-    verb === "abort" ? `to return to an earlier version: davit service rollback ${service.name}` : historyHint(service);
+    verb === "abort"
+      ? `to return to an earlier version: \`davit service rollback ${service.name}\``
+      : historyHint(service);
   return rolloutConflictError(verb, service, reason, hint);
 }
 
@@ -210,11 +212,11 @@ function rolloutConflictError(verb: string, { name }: Service, reason: string, h
 }
 
 function historyHint({ name }: Service): string {
-  return `see its versions and their results: davit rollout history ${name}`;
+  return `see its versions and their results: \`davit rollout history ${name}\``;
 }
 
 function resumeOrAbortHint({ name }: Service): string {
-  return `davit rollout resume ${name} continues it, davit rollout abort ${name} returns to the previous version`;
+  return `\`davit rollout resume ${name}\` continues it, \`davit rollout abort ${name}\` returns to the previous version`;
 }
 
 /** Formats a rollout's state for messages. */

@@ -143,7 +143,7 @@ export function restartService(input: ServiceRef): Command<Service> {
     const service = findServiceForUpdate(state, "restart", input);
     if (isJobMode(service.mode))
       throw new DavitError("conflict", `cannot restart ${service.name}: it is a job`, {
-        hint: `to run it now: davit job run ${service.name}`,
+        hint: `to run it now: \`davit job run ${service.name}\``,
       });
     const changeSet = new ChangeSet();
     const [current, spec] = [currentVersion(state, service), specOf(state, service)];
@@ -164,7 +164,7 @@ export function rollbackService(input: ServiceRef & { readonly targetVersion?: n
     const service = findServiceForUpdate(state, "roll back", input);
     if (input.targetVersion === undefined) checkEditedFiles(state, service.name, [service]);
     const storedVersions = versionsOf(state, service.id).map((version) => version.version);
-    const chooseHint = `available versions: ${storedVersions.join(", ")}. Choose one with --to in davit service rollback`;
+    const chooseHint = `available versions: ${storedVersions.join(", ")}. Choose one with --to in \`davit service rollback\``;
     if (service.isAutoRollback === true && (input.targetVersion ?? service.version) === service.version)
       return confirmRollback(state, service);
     if (input.targetVersion === undefined && service.isAborted === true) {
@@ -177,7 +177,7 @@ export function rollbackService(input: ServiceRef & { readonly targetVersion?: n
     const targetVersion = input.targetVersion ?? rollbackTarget(state, service)?.version ?? service.previousVersion;
     if (targetVersion === undefined) {
       throw new DavitError("conflict", `cannot roll back ${service.name}: it has no previous version`, {
-        hint: "change the Compose file and run davit deploy",
+        hint: "change the Compose file and run `davit deploy`",
       });
     }
     const target = state.serviceVersion.get(versionKey(service.id, targetVersion));
@@ -186,7 +186,7 @@ export function rollbackService(input: ServiceRef & { readonly targetVersion?: n
         "conflict",
         `cannot roll back ${service.name}: its earlier version ${targetVersion} has never worked`,
         {
-          hint: `deploy a corrected file, or try it again with davit service rollback ${service.name} --to ${targetVersion}`,
+          hint: `deploy a corrected file, or try it again with \`davit service rollback ${service.name} --to ${targetVersion}\``,
         },
       );
     if (!storedVersions.includes(targetVersion)) {
@@ -286,7 +286,7 @@ export function checkNothingRemoved(state: State, service: Pick<Service, "id" | 
     ],
     image: [
       "needs the image",
-      "the disk had no room for it. Push that image again, or deploy the earlier files with davit deploy --build",
+      "the disk had no room for it. Push that image again, or deploy the earlier files with `davit deploy --build`",
     ],
   }[removed.kind];
   throw new DavitError(
@@ -323,7 +323,7 @@ export function removeService(input: ServiceRef): Command<Service> {
     const sidecars = (sidecarsByMainId(state).get(service.id) ?? []).map((sidecar) => sidecar.service.name).join(" ");
     if (sidecars !== "")
       throw new DavitError("in_use", `cannot remove ${service.name}: its network is used by ${sidecars}`, {
-        hint: `first run davit service rm ${sidecars}, or remove the whole stack with davit stack rm`,
+        hint: `first run \`davit service rm ${sidecars}\`, or remove the whole stack with \`davit stack rm\``,
       });
     const changeSet = new ChangeSet();
     changeSet.remove("service", service);
@@ -471,14 +471,14 @@ function applyPatch(spec: ServiceSpec, patch: ServicePatch): ServiceSpec {
   }
   if (isProgram(container) && patch.image !== undefined)
     throw new DavitError("conflict", `cannot update ${spec.name}: it is a program, so it has no image`, {
-      hint: "change its files, and run davit deploy again",
+      hint: "change its files, and run `davit deploy` again",
     });
   if (isServerlessFunction(container) && (patch.image ?? patch.command) !== undefined)
     throw new DavitError(
       "conflict",
       `cannot update ${spec.name}: it is a function, so it has no image and no command`,
       {
-        hint: "change its source file, and run davit function deploy FILE or davit deploy again",
+        hint: "change its source file, and run `davit function deploy FILE` or `davit deploy` again",
       },
     );
   const patchedContainer = {

@@ -27,7 +27,7 @@ export type ChosenBackup = PlacedBackup & {
 };
 
 export function refusal(stack: string, reason: string, hint?: string): DavitError {
-  const otherWays = `davit stack rollback ${stack} returns only the code, and davit volume snapshots VOLUME lists the backups that davit volume restore can take`;
+  const otherWays = `\`davit stack rollback ${stack}\` returns only the code, and \`davit volume snapshots VOLUME\` lists the backups that \`davit volume restore\` can take`;
   return new DavitError("conflict", `cannot roll back the data of ${stack}: ${reason}`, { hint: hint ?? otherWays });
 }
 
@@ -60,7 +60,7 @@ function findBySnapshot(history: History, snapshot: string): PlacedBackup | unde
 export function chooseBackup(state: State, history: History, wish: BackupWish): ChosenBackup {
   const { stack, snapshot } = wish;
   const setting = clusterBackupOf(state);
-  if (setting === undefined) throw refusal(stack, "only a cluster with davit backup --to has backups before updates");
+  if (setting === undefined) throw refusal(stack, "only a cluster with `davit backup --to` has backups before updates");
   const backup = snapshot === undefined ? usualBackup(state, history, wish) : findBySnapshot(history, snapshot);
   if (backup === undefined) throw refusal(stack, missingBackupReason(setting, history, wish));
   const later = snapshot === undefined ? describeLaterAttempt(history, backup) : undefined;

@@ -40,7 +40,7 @@ export function requestDataRollback(request: DataRollbackRequest): Command<DataR
     const history = currentHistoryOf(state, stack);
     const newest = history.at(-1);
     if (newest === undefined)
-      throw new DavitError("not_found", `there is no stack '${stack}'`, { hint: "list the stacks: davit stack ls" });
+      throw new DavitError("not_found", `there is no stack '${stack}'`, { hint: "list the stacks: `davit stack ls`" });
     const same = findSameRollback(state, history, request);
     if (same !== undefined)
       return unchanged({ rollback: same, steps: [], warnings: [], staying: [], isRepeated: true });
@@ -68,7 +68,7 @@ export function requestDataRollback(request: DataRollbackRequest): Command<DataR
     };
     const obstacle = findObstacle(worldOf(state), rollback);
     if (obstacle !== undefined)
-      throw refusal(stack, obstacle.reason, "nothing was changed. See davit status, and then try again");
+      throw refusal(stack, obstacle.reason, "nothing was changed. See `davit status`, and then try again");
     const message = `${stack} returns to deployment ${deployment.number}, and its data to ${formatUtcMinute(entry.atMs)}`;
     const warnings = [...code.result.warnings, ...data.warnings, ...backup.warnings];
     const outcome = outcomeOf(
@@ -88,7 +88,7 @@ function checkedFolders({ stack, include }: DataRollbackRequest, { data }: Stack
     "invalid_input",
     `cannot roll back ${unknown}: the backup of ${stack} has no such folder of a host`,
     {
-      hint: `see which it has: davit stack rollback ${stack} --data --dry-run`,
+      hint: `see which it has: \`davit stack rollback ${stack} --data --dry-run\``,
     },
   );
 }

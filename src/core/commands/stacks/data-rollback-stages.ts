@@ -90,7 +90,7 @@ function itemObstacle(world: World, item: RollbackItem): Obstacle | undefined {
   if (node === undefined || isGivenUp(state, item)) return fail(`${describeItem(item)} is no longer on ${item.node}`);
   if (node.availability !== "active")
     return fail(
-      `${node.name} takes no new tasks, so the services could not start again: run davit node activate ${node.name}`,
+      `${node.name} takes no new tasks, so the services could not start again: run \`davit node activate ${node.name}\``,
     );
   if (volume === undefined) return nodeObstacle(world, node);
   if (transferOf(state, volume.id) !== undefined || state.volumeBackup.get(volume.id)?.run?.kind === "restore")

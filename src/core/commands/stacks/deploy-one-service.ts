@@ -140,7 +140,7 @@ function resolveConfigs(
     const config = named.find(({ id }) => mount.kind === "config" && id === mount.config);
     if (config !== undefined && mount.kind === "config") return { ...mount, name: config.name, config: config.file };
     throw new DavitError("not_found", `cannot deploy ${spec.name}: there is no config '${mount.name}'`, {
-      hint: "list the configs: davit docker config ls",
+      hint: "list the configs: `davit docker config ls`",
     });
   });
   return { ...spec, template: { ...template, container: { ...template.container, mounts } } };

@@ -138,7 +138,7 @@ function updateServiceIfChanged(deploy: DeployContext, service: Service, spec: S
       "not_supported",
       `cannot deploy ${spec.name}: its mode cannot change from ${service.mode.kind} to ${spec.mode.kind}`,
       {
-        hint: `remove the service first (davit service rm ${spec.name}), or give it another name`,
+        hint: `remove the service first (\`davit service rm ${spec.name}\`), or give it another name`,
       },
     );
   }

@@ -233,7 +233,7 @@ function missingDependencyWarnings(services: readonly ServiceSpec[], deployed: r
       .filter(({ service }) => !deployed.some((other) => other.name === service))
       .map(
         ({ service }) =>
-          `${name} depends on ${service}, which is not deployed; to deploy both, run 'davit deploy' without service names`,
+          `${name} depends on ${service}, which is not deployed; to deploy both, run \`davit deploy\` without service names`,
       ),
   );
 }
@@ -335,7 +335,7 @@ export function removeStack(input: {
     if (!stackExists) {
       const volumesNote = volumes.length > 0 ? ` (only its volumes are left)` : "";
       throw new DavitError("not_found", `there is no stack '${input.name}'${volumesNote}`, {
-        hint: "list the stacks: davit stack ls",
+        hint: "list the stacks: `davit stack ls`",
       });
     }
     const warnings = removedVolumes.flatMap((volume) => removeStackVolume(deploy, volume));

@@ -92,12 +92,12 @@ function checkSameKind({ state, stack }: DeployContext, existing: Volume, next: 
   if (differences.length === 0) return;
   const { name } = existing;
   const services = servicesMounting(state, existing).map((service) => service.name);
-  const removal = services.length === 0 ? "" : `run davit service rm ${services.join(" ")}, then `;
+  const removal = services.length === 0 ? "" : `run \`davit service rm ${services.join(" ")}\`, then `;
   throw new DavitError(
     "conflict",
     `cannot deploy ${stack}: volume ${name} exists and differs in ${differences.join(", ")}, but the driver, options and per_replica of a volume cannot change`,
     {
-      hint: `give the new volume another name and copy the data. Or, if the data of ${name} may be deleted, ${removal}run davit volume rm ${name}, and deploy again`,
+      hint: `give the new volume another name and copy the data. Or, if the data of ${name} may be deleted, ${removal}run \`davit volume rm ${name}\`, and deploy again`,
     },
   );
 }
@@ -109,7 +109,7 @@ function checkMayTakeOver({ state, context, stack, warnings }: DeployContext, vo
   if (!isPlain || context.isConfined === true) throw nameTakenError("volume", name, owner);
   if (state.service.values().some((service) => service.stack === owner))
     throw new DavitError("already_exists", `cannot create volume ${name}: it exists and belongs to stack ${owner}`, {
-      hint: `to share it, declare it with external: true. To take it over, first run davit stack rm ${owner}, which keeps its volumes. For separate data, give the volume another name`,
+      hint: `to share it, declare it with external: true. To take it over, first run \`davit stack rm ${owner}\`, which keeps its volumes. For separate data, give the volume another name`,
     });
   warnings.push(`${stack} takes over the volume ${name} with its data, because the stack ${owner} has no services`);
 }
@@ -278,7 +278,7 @@ export function describeKeptVolumes(
       `davit deletes these volumes when the preview expires, in ${formatRoundedDuration(Math.max(0, Math.floor((expiryMs - deploy.context.nowMs) / 1_000) * 1_000))}: ${expiring}. To keep them, deploy ${deploy.stack} again with --expires never`,
     );
   if (earlierData.length > 0 && deletesVolumes !== false)
-    lines.push(`to delete the data from before the preview, run davit volume rm ${earlierData.join(" ")}`);
+    lines.push(`to delete the data from before the preview, run \`davit volume rm ${earlierData.join(" ")}\``);
   return lines;
 }
 

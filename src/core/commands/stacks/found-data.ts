@@ -94,7 +94,7 @@ function describeUnplaced(search: Search, volume: Volume): string | undefined {
   const name = dockerNameOf(volume);
   const nodes = nodesWithFiles(search, name).map((node) => node.name);
   if (nodes.length === 0) return undefined;
-  const use = `davit volume use ${name} --node ${nodes.length === 1 ? nodes.join() : "NODE"}`;
+  const use = `\`davit volume use ${name} --node ${nodes.length === 1 ? nodes.join() : "NODE"}\``;
   const advice = volume.perReplica === true ? `. To use that data, run ${use} once the service has started` : "";
   return `a Docker volume ${name} already exists on ${nodes.join(", ")}. Only a task there gets its data${advice}`;
 }
@@ -210,7 +210,7 @@ function useData(search: Search, { service, spec }: DataNeed, { source, volume, 
     // The planner sends a task to a volume's only foreign copy by itself.
     if (nodesWith(pin, "foreign").length !== 1)
       search.apply([putPin(makeCurrent(pin, [node.id], { kind: "placed", by: placerOf(service) }))]);
-    const choice = `The service gets the data on ${node.name}. To choose, run davit volume use ${source} --node NODE`;
+    const choice = `The service gets the data on ${node.name}. To choose, run \`davit volume use ${source} --node NODE\``;
     search.warnings.push(
       `a Docker volume ${source} already exists on ${names}. ${isOnly ? "The service gets that data, and runs there" : choice}`,
     );

@@ -79,18 +79,18 @@ function copyService(
       throw new DavitError(
         "conflict",
         `cannot run a command for ${sourceSpec.name}: it is a function, so it has no image`,
-        { hint: "run the function on your machine with davit function dev" },
+        { hint: "run the function on your machine with `davit function dev`" },
       );
     if (isProgram(sourceSpec.template.container))
       throw new DavitError("not_supported", `cannot run a command for ${sourceSpec.name}: it is a program`, {
-        hint: `run the command beside a running task: davit service exec ${sourceSpec.name} COMMAND`,
+        hint: `run the command beside a running task: \`davit service exec ${sourceSpec.name} COMMAND\``,
       });
     const main = mainServiceOf(sourceSpec.template);
     if (main !== undefined)
       throw new DavitError(
         "not_supported",
         `cannot run a command for ${sourceSpec.name}: it uses the network of ${main}`,
-        { hint: `run the command in its container: davit service exec ${sourceSpec.name} COMMAND` },
+        { hint: `run the command in its container: \`davit service exec ${sourceSpec.name} COMMAND\`` },
       );
     const id = context.newId<"service">();
     const name = oneOffName(sourceSpec.name, id);

@@ -2,6 +2,7 @@
 // return, and added ones are removed. rollback-goal.ts decides which versions those are. Pure.
 
 import { deepEqual } from "../../base/canonical.ts";
+import { inOneLine } from "../../base/commands-in-text.ts";
 import { byName } from "../../base/compare.ts";
 import { type Danger, DavitError } from "../../base/errors.ts";
 import { optionalField } from "../../base/optional-field.ts";
@@ -71,7 +72,7 @@ export function rollbackStack(stack: string, mayGoFurther = false): Command<Roll
   return (state, context) => {
     const services = servicesOfStack(state, stack);
     if (services.length === 0)
-      throw new DavitError("not_found", `there is no stack '${stack}'`, { hint: "list the stacks: davit stack ls" });
+      throw new DavitError("not_found", `there is no stack '${stack}'`, { hint: "list the stacks: `davit stack ls`" });
     checkEditedFiles(state, stack, services);
     const history = currentHistoryOf(state, stack);
     const goal = rollbackGoalOf(state, history);
@@ -115,14 +116,14 @@ function goesFurtherDanger({ stack, number }: Deployment, changes: readonly stri
     kind: "rollback_goes_further",
     subject: stack,
     message: `to return to deployment ${number}, its last good one, ${stack} must also ${changes.join(", ")}`,
-    hint: "to undo the last change of only one service, use davit service rollback SERVICE",
+    hint: "to undo the last change of only one service, use `davit service rollback SERVICE`",
   };
 }
 
 function noGoodDeploymentError(stack: string, history: History): DavitError {
   if (history.length < 2) return nothingToRollBackError(stack, "it has had no deployment before this one");
   return new DavitError("conflict", `cannot roll back ${stack}: none of its earlier deployments has succeeded`, {
-    hint: "deploy a corrected file. To return one service to a version that has worked, use davit service rollback SERVICE",
+    hint: "deploy a corrected file. To return one service to a version that has worked, use `davit service rollback SERVICE`",
   });
 }
 
@@ -343,16 +344,13 @@ export function rollbackCommandFor(state: State, service: Service): string {
   const changed = undone?.services.filter(({ isChanged }) => isChanged) ?? [];
   const isOfLastDeployment = changed.some(({ id }) => group.some((one) => one.id === id));
   if (isOfLastDeployment && (group.length > 1 || changed.length + (undone?.removed.length ?? 0) > 1))
-    return `davit stack rollback ${stack}`;
+    return `\`davit stack rollback ${stack}\``;
   // The waiting services go first, because the rollback of their dependency could let them start.
-  return group
-    .toReversed()
-    .map(({ name }) => `davit service rollback ${name}`)
-    .join(" && ");
+  return inOneLine(group.toReversed().map(({ name }) => `davit service rollback ${name}`));
 }
 
 function nothingToRollBackError(stack: string, reason: string): DavitError {
   return new DavitError("conflict", `cannot roll back ${stack}: ${reason}`, {
-    hint: "davit rollout history SERVICE lists a service's versions, and davit service rollback SERVICE --to N returns to one",
+    hint: "`davit rollout history SERVICE` lists a service's versions, and `davit service rollback SERVICE --to N` returns to one",
   });
 }

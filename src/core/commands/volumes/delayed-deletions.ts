@@ -41,7 +41,7 @@ export function keepNewVolume(volume: string, nodeId: NodeId): Update {
   return (state) => {
     const deletion = state.volumeDeletion.get(volume);
     if (deletion === undefined) return unchanged(undefined);
-    const message = `the Docker volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because this cluster has not created it, and it may be newer than the request. To delete it, run docker volume rm ${volume} on that host`;
+    const message = `the Docker volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because this cluster has not created it, and it may be newer than the request. To delete it, run \`docker volume rm ${volume}\` on that host`;
     const event = eventOf("volume.data_kept", { id: volume, name: volume }, message);
     return outcomeOf(undefined, removeNodeFromDeletion(deletion, nodeId), [event]);
   };
@@ -189,7 +189,7 @@ function keepRemovedData(
   };
   changeSet.addChange(putEntry("removedVolume", kept));
   changeSet.addChanges(removeNodeFromDeletion(deletion, nodeId));
-  const message = `the Docker volume ${name} on ${nodeName(state, nodeId)} is not deleted, because ${reason}. To delete it, run docker volume rm ${name} on that host`;
+  const message = `the Docker volume ${name} on ${nodeName(state, nodeId)} is not deleted, because ${reason}. To delete it, run \`docker volume rm ${name}\` on that host`;
   changeSet.addEvent({ ...eventOf("volume.data_kept", { id: name, name }, message), data: { isCancelled: true } });
 }
 
@@ -220,7 +220,7 @@ function isUsedByTask(state: State, volume: string, nodeId: NodeId): boolean {
 export function checkNoPendingDeletion(state: State, volume: string, nodeId: NodeId, errorPrefix: string): void {
   if (state.volumeDeletion.get(volume)?.targets.some((target) => target.nodeId === nodeId) !== true) return;
   throw new DavitError("conflict", `${errorPrefix}: its old data on ${nodeName(state, nodeId)} is being deleted`, {
-    hint: "try again when davit volume ls no longer lists the deletion",
+    hint: "try again when `davit volume ls` no longer lists the deletion",
   });
 }
 

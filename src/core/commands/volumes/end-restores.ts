@@ -15,7 +15,7 @@ export function endRestore(state: State, changeSet: ChangeSet, { id, name }: Vol
   if (run?.kind !== "restore") return state;
   const outcome =
     run.mayDeletePrevious === true
-      ? "If --delete-previous has already deleted the previous data, davit status reports the loss within a minute"
+      ? "If --delete-previous has already deleted the previous data, `davit status` reports the loss within a minute"
       : "It has not changed the data";
   const message = `the restore of volume ${name} is cancelled. ${outcome}`;
   changeSet.addChange({ op: "put", kind: "volumeBackup", record });

@@ -54,7 +54,7 @@ export function keptDataWarning(state: State, name: string): string | undefined 
   const nodes = (keptDataOf(state, name)?.nodeIds ?? []).map((id) => nodeName(state, id));
   const [node] = nodes;
   if (node === undefined || volumeExists(state, name)) return undefined;
-  return `an earlier volume ${name} was removed without its data, which is still on ${nodes.join(", ")}. The service gets that data, so it runs only on ${node}. To start empty instead, run davit volume forget ${name}`;
+  return `an earlier volume ${name} was removed without its data, which is still on ${nodes.join(", ")}. The service gets that data, so it runs only on ${node}. To start empty instead, run \`davit volume forget ${name}\``;
 }
 
 /** Returns the warnings for the per-replica volumes that the service creates with this number of replicas. */

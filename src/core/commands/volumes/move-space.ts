@@ -40,7 +40,7 @@ export function oldCopyError(
   const deletion =
     others.length === 0
       ? "add --delete-previous (API: deletePrevious), which deletes the old data there for good"
-      : `save the old data with davit volume export VOLUME --node NODE, and run davit volume prune ${oldCopies.join(" ")}. --delete-previous does not delete that of ${others.join(", ")}, which this command does not name`;
+      : `save the old data with \`davit volume export VOLUME --node NODE\`, and run \`davit volume prune ${oldCopies.join(" ")}\`. --delete-previous does not delete that of ${others.join(", ")}, which this command does not name`;
   return new DavitError("conflict", `${message}, because the old data on that node takes up space`, {
     kind,
     hint: `free some space on that node, or use another one. Or ${deletion}`,

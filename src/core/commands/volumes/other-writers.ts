@@ -24,7 +24,7 @@ export function otherWriterDangers(state: State, found: FoundData, nodeId: NodeI
       kind: "data_in_use",
       subject: source,
       message: `${writing}. A service would start beside that, and two servers on the same files lose writes`,
-      hint: `first run docker stop ${writers.join(" ")} on ${node}`,
+      hint: `first run \`docker stop ${writers.join(" ")}\` on ${node}`,
     },
   ];
 }

@@ -67,5 +67,5 @@ export function retainedDataNote(
   );
   if (retainedVolumes.length === 0) return undefined;
   const names = retainedVolumes.map((volume) => volume.name).sort();
-  return `${name}: ${names.join(", ")} ${names.length === 1 ? "keeps its" : "keep their"} data for when you scale up again; davit volume rm deletes it`;
+  return `${name}: ${names.join(", ")} ${names.length === 1 ? "keeps its" : "keep their"} data for when you scale up again; \`davit volume rm\` deletes it`;
 }

@@ -66,11 +66,11 @@ export function promoteVolumeReplica(
       throw new DavitError(
         "conflict",
         `${prefix}: there is no complete copy, and its data is on ${nodeName(state, availableNodeId)}, which answers`,
-        { hint: "a promotion is only for lost data. davit status shows whether any is lost" },
+        { hint: "a promotion is only for lost data. `davit status` shows whether any is lost" },
       );
     if (replica?.snapshotAtMs === undefined)
       throw new DavitError("conflict", `${prefix}: there is no complete copy`, {
-        hint: `wait for the volume's node, ${oldCopyHint(state, volume)}or restore a backup if there is one: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume${firstCopyNote}`,
+        hint: `wait for the volume's node, ${oldCopyHint(state, volume)}or restore a backup if there is one: \`davit volume restore ${volume.name} --node NODE\`. \`davit volume forget ${volume.name}\` starts its services with an empty volume${firstCopyNote}`,
       });
     const primaryNodeId = primaryNodeOf(state, replica);
     const isPrimaryDataMissing = isDataReportedMissing || isDataMissing(pinOf(state, volume.id));
@@ -78,7 +78,7 @@ export function promoteVolumeReplica(
       throw new DavitError("conflict", `${prefix}: ${nodeName(state, primaryNodeId)} answers, and has newer data`, {
         hint:
           world.presence.get(replica.nodeId) === "ready"
-            ? `to use the other node: davit volume move ${volume.name} ${nodeName(state, replica.nodeId)}`
+            ? `to use the other node: \`davit volume move ${volume.name} ${nodeName(state, replica.nodeId)}\``
             : `nothing needs to be promoted: ${nodeName(state, replica.nodeId)}, which does not answer, has only the second copy`,
       });
     // The services may mount a second volume whose data is on another node. The promotion is allowed anyway, or the
@@ -86,7 +86,7 @@ export function promoteVolumeReplica(
     const blocker = promotionBlocker(world, replica, nowMs, mountedTogether(state, volume));
     if (blocker !== undefined)
       throw new DavitError("unavailable", `${prefix}: ${blocker}`, {
-        hint: "see davit node ls. If a constraint excludes that node, deploy the stack without it, and promote the copy then",
+        hint: "see `davit node ls`. If a constraint excludes that node, deploy the stack without it, and promote the copy then",
       });
     const dangers = [
       ...outdatedCopyDangers(state, volume, replica, nowMs),
@@ -106,7 +106,7 @@ function outdatedCopyDangers(state: State, volume: Volume, replica: VolumeReplic
     findFlaw(state, replica) ?? (isBehind && `lacks the writes of more than ${formatRoundedDuration(maxLagMs)}`);
   if (flaw === false) return [];
   const message = `the copy of ${volume.name} on ${nodeName(state, replica.nodeId)} ${flaw}`;
-  const hint = `wait for the volume's node, ${oldCopyHint(state, volume)}or look for a better backup: davit volume snapshots ${volume.name}`;
+  const hint = `wait for the volume's node, ${oldCopyHint(state, volume)}or look for a better backup: \`davit volume snapshots ${volume.name}\``;
   return [{ kind: "outdated_copy", subject: volume.name, message, hint }];
 }
 
@@ -121,15 +121,15 @@ function intactVolumeDangers({ state, presence }: World, volume: Volume, replica
       kind: "other_volumes_go_back",
       subject: name,
       message: `${name} would go back to its second copy too, because a service mounts both`,
-      hint: `its newer data stays as old data. To bring that back afterwards: davit volume export ${name} --node ${nodeName(state, nodeId)} > old.tar, then davit volume import ${name} < old.tar`,
+      hint: `its newer data stays as old data. To bring that back afterwards: \`davit volume export ${name} --node ${nodeName(state, nodeId)} > old.tar\`, then \`davit volume import ${name} < old.tar\``,
     }));
 }
 
 function oldCopyHint(state: State, volume: Volume): string {
   const nodes = oldDataNodesOf(state, volume).map((id) => nodeName(state, id));
   if (nodes.length === 0) return "";
-  const node = nodes.length === 1 ? nodes.join() : "NODE (davit volume ls shows their ages and sizes)";
-  return `use old data: davit volume use ${volume.name} --node ${node}, `;
+  const node = nodes.length === 1 ? nodes.join() : "NODE (`davit volume ls` shows their ages and sizes)";
+  return `use old data: \`davit volume use ${volume.name} --node ${node}\`, `;
 }
 
 /** Returns the node with the volume's data, unless that node does not answer, or the data is gone or was given up. */

@@ -58,6 +58,6 @@ export function otherVolumeDanger(named: string, other: string, node: string, la
     kind: "other_volumes_go_back",
     subject: other,
     message: `${label} would go back to its data on ${node} too, because a service mounts both`,
-    hint: `to take back only ${named}: davit volume export ${named} --node ${node} > old.tar, then import that archive with davit volume import`,
+    hint: `to take back only ${named}: \`davit volume export ${named} --node ${node} > old.tar\`, then import that archive with \`davit volume import\``,
   };
 }

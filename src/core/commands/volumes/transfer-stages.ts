@@ -234,7 +234,7 @@ function previousDataNote(state: State, volume: Volume, transfer: VolumeTransfer
   const label = from === undefined && !hasChangedNode ? "its old data" : `the old data on ${nodeName(state, to)}`;
   const hasPreviousData = replacedNodeId !== to && !isDataMissing(pinOf(state, volume.id));
   const expires = expiresWithPreview(volume);
-  const until = `until ${expires ? "the preview expires or " : ""}you run davit volume prune ${volume.name}`;
+  const until = `until ${expires ? "the preview expires or " : ""}you run \`davit volume prune ${volume.name}\``;
   const notes = [
     ...(hasChangedNode && hasPreviousData ? [`its old data stays on ${nodeName(state, replacedNodeId)}`] : []),
     ...(from !== undefined && volumeReplicaOf(state, volume.id)?.nodeId === to

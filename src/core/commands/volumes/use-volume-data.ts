@@ -50,11 +50,11 @@ export function nodeWithStaleData(
     nodeRef ?? (volume.originalName === undefined ? undefined : nodesWith(pinOf(state, volume.id), "current")[0]);
   if (chosenNodeRef === undefined)
     throw new DavitError("invalid_input", `${prefix}: name the node that has the copy to use`, {
-      hint: `davit volume ls lists the copies. Then run davit volume use ${volume.name} --node NODE`,
+      hint: `\`davit volume ls\` lists the copies. Then run \`davit volume use ${volume.name} --node NODE\``,
     });
   const node = findByNameOrId("node", state.node.values(), chosenNodeRef);
   if (presence.get(node.id) === "ready") return node;
-  throw new DavitError("unavailable", `${prefix}: ${node.name} does not answer`, { hint: "see davit node ls" });
+  throw new DavitError("unavailable", `${prefix}: ${node.name} does not answer`, { hint: "see `davit node ls`" });
 }
 
 /**
@@ -69,7 +69,7 @@ export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
     const prefix = `cannot use ${requestedVolume.name} on ${node.name}`;
     if (!input.volumeNamesOnNode.has(requestedVolume.name))
       throw new DavitError("conflict", `${prefix}: that node has no such data`, {
-        hint: "davit volume ls lists the copies",
+        hint: "`davit volume ls` lists the copies",
       });
     const volume =
       requestedVolume.originalName === undefined
@@ -93,7 +93,7 @@ export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
     if (input.node === undefined) checkKeepsOtherVolumes(world, requestedVolume, volumes, prefix);
     if (missingVolume !== undefined)
       throw new DavitError("conflict", `${prefix}: its services also need ${missingVolume.name}, which is not there`, {
-        hint: `to keep the current node, export the data and import it: davit volume export ${requestedVolume.name} --node ${node.name} | davit volume import ${volume.name}`,
+        hint: `to keep the current node, export the data and import it: \`davit volume export ${requestedVolume.name} --node ${node.name} | davit volume import ${volume.name}\``,
       });
     const others = volumes.filter((other) => other !== volume);
     checkUserHasAgreed(input, others, prefix);
@@ -130,7 +130,7 @@ function checkKeepsOtherVolumes(
       "conflict",
       `${prefix}: its services also need ${other.name}, whose current data is unavailable`,
       {
-        hint: `first get that data back, as davit status advises. To take ${other.name} back to old data too, add --node with the node of ${name}`,
+        hint: `first get that data back, as \`davit status\` advises. To take ${other.name} back to old data too, add --node with the node of ${name}`,
       },
     );
   const node = nodeName(world.state, nodeId);
@@ -139,7 +139,7 @@ function checkKeepsOtherVolumes(
     `${prefix}: its services also need ${other.name}, whose current data is on ${node}`,
     {
       kind: "move_needed",
-      hint: `run davit volume move ${name} ${node}, and then davit volume use ${name}`,
+      hint: `run \`davit volume move ${name} ${node}\`, and then \`davit volume use ${name}\``,
     },
   );
 }
@@ -164,7 +164,7 @@ function checkServicesFit(world: World, nowMs: number, volumes: readonly Volume[
     : undefined;
   if (reason !== undefined)
     throw new DavitError("conflict", `${prefix}: ${reason}`, {
-      hint: "davit service explain SERVICE shows what its tasks need. If a constraint excludes that node, deploy the stack without it first",
+      hint: "`davit service explain SERVICE` shows what its tasks need. If a constraint excludes that node, deploy the stack without it first",
     });
 }
 
@@ -176,11 +176,11 @@ function useOldCopy(
 ): CommandOutcome<Volume> {
   if (isMountedOnlyGlobally(state, volume))
     throw new DavitError("conflict", `${prefix}: a global service has separate data on each node`, {
-      hint: `to delete its old data, run davit volume prune ${volume.name}`,
+      hint: `to delete its old data, run \`davit volume prune ${volume.name}\``,
     });
   if (volumes.length === 0 && isDataMissing(pinOf(state, volume.id)))
     throw new DavitError("conflict", `${prefix}: its data was deleted there, and the volume was created again`, {
-      hint: `davit status shows how to get the data back. To use whatever that volume holds: davit volume adopt ${volume.name} --node ${node.name}`,
+      hint: `\`davit status\` shows how to get the data back. To use whatever that volume holds: \`davit volume adopt ${volume.name} --node ${node.name}\``,
     });
   if (volumes.length === 0) return unchanged(volume);
   const changeSet = new ChangeSet();
@@ -198,7 +198,7 @@ function useOldCopy(
         volumeToSwitch === volume &&
         dataNodesOf(state.volumePin.get(id)).every((nodeId) => presence.get(nodeId) === "ready"),
     });
-    const message = `volume ${name} is used on ${node.name} from now on; its old data stays until you run davit volume prune ${name}`;
+    const message = `volume ${name} is used on ${node.name} from now on; its old data stays until you run \`davit volume prune ${name}\``;
     changeSet.addEvent(eventOf("volume.located", { id, name }, message));
   }
   return changeSet.finish(volume);
@@ -218,7 +218,7 @@ function useReplacedData(
   const userNames = servicesMounting(state, replaced).map(({ name }) => name);
   if (userNames.length > 0)
     throw new DavitError("in_use", `${prefix}: it is used by ${userNames.sort().join(", ")}`, {
-      hint: "first remove those services with davit service rm. The data stays",
+      hint: "first remove those services with `davit service rm`. The data stays",
     });
   checkNotPaused(state, { volume, node }, prefix);
   checkNoPendingDeletion(state, volume.name, node.id, prefix);

@@ -92,7 +92,7 @@ export function writtenFileWarnings(state: State, current: ServiceSpec, target: 
     .filter(({ id }) => copiesWith(pinOf(state, id), "current").some(({ content }) => content === "written"))
     .map(
       ({ name, folder }) =>
-        `${current.name} may keep the present files of '${folder?.path}', because they were sent before davit 0.7.0, and a task has written to ${name}. To overwrite a file, use davit cp`,
+        `${current.name} may keep the present files of '${folder?.path}', because they were sent before davit 0.7.0, and a task has written to ${name}. To overwrite a file, use \`davit cp\``,
     );
 }
 

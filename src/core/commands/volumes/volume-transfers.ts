@@ -75,7 +75,7 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
       partnerProblem(world, volumes, targetNode.id);
     if (reason !== undefined)
       throw new DavitError("conflict", `${prefix}: ${reason}`, {
-        hint: "davit service explain SERVICE shows what its tasks need",
+        hint: "`davit service explain SERVICE` shows what its tasks need",
       });
     const record: VolumeTransfer = {
       id: newId(),
@@ -103,7 +103,7 @@ function cancelMove(
   const reason = `stays on ${from.name}, as you asked`;
   const isMissing = volumeIds.some((volumeId) => isDataMissing(pinOf(state, volumeId)));
   if (presence.get(from.id) === "ready" && !isMissing) return cancelTransfer(id, reason)(state);
-  const note = `What has arrived on ${nodeName(state, to)} stays as old data until you run davit volume prune, because the data on ${from.name} is not available`;
+  const note = `What has arrived on ${nodeName(state, to)} stays as old data until you run \`davit volume prune\`, because the data on ${from.name} is not available`;
   return endMoveAndKeepData({ id, volumeIds, to }, `${reason}. ${note}`)(state);
 }
 
@@ -143,8 +143,8 @@ function chooseTargetNode(
       kind: "no_suitable_node",
       hint:
         oldNodeIds.length === 0
-          ? "davit service explain SERVICE shows what its tasks need"
-          : `to move the data to a node that has old data, name that node: davit volume move ${volumes[0]?.name} NODE. davit keeps that data until you run davit volume prune`,
+          ? "`davit service explain SERVICE` shows what its tasks need"
+          : `to move the data to a node that has old data, name that node: \`davit volume move ${volumes[0]?.name} NODE\`. davit keeps that data until you run \`davit volume prune\``,
     },
   );
 }
@@ -154,7 +154,7 @@ function checkOnOneNode(state: State, volume: Volume, from: Node, prefix: string
   const { name } = volume;
   const nodeCount = nodesWith(pinOf(state, volume.id), "current").length;
   if (nodeCount < 2) return;
-  const command = `run davit volume use ${name} --node ${from.name}, which turns the data on the other nodes into old data`;
+  const command = `run \`davit volume use ${name} --node ${from.name}\`, which turns the data on the other nodes into old data`;
   throw new DavitError("conflict", `${prefix}: ${name} has separate data on each of ${nodeCount} nodes`, {
     hint: `first ${isMountedByGlobalService(state, volume) ? "remove the global service's mount, and " : ""}${command}`,
   });
@@ -166,16 +166,16 @@ function checkMovable(state: State, volume: Volume, prefix: string): void {
   if (transfer !== undefined) throw transferInProgressError(`${prefix} together with ${volume.name}`, state, transfer);
   if (isDataMissing(pinOf(state, volume.id)))
     throw new DavitError("conflict", `${prefix}: ${volume.name} is gone from its node`, {
-      hint: "davit status shows how to get the data back",
+      hint: "`davit status` shows how to get the data back",
     });
 }
 
 const NAME_A_NODE_HINT =
-  "for an import, an export or a restore, name one node with --node. The volumes of a global service cannot move. If no global service mounts it any more, choose one node's data with davit volume use";
+  "for an import, an export or a restore, name one node with --node. The volumes of a global service cannot move. If no global service mounts it any more, choose one node's data with `davit volume use`";
 
 /** The backups of a volume form one history, so they cannot hold the data of several nodes. */
 function exportInsteadHint({ name }: Volume): string {
-  return `save each node's data with davit volume export ${name} --node NODE > NODE.tar; davit volume ls lists the nodes. For scheduled backups, give each node a service and a volume of its own`;
+  return `save each node's data with \`davit volume export ${name} --node NODE > NODE.tar\`; \`davit volume ls\` lists the nodes. For scheduled backups, give each node a service and a volume of its own`;
 }
 
 /** Returns the node that has the volume's data. Throws `conflict` unless there is exactly one. */
@@ -203,10 +203,10 @@ function checkCopyable(volume: Volume, prefix: string): void {
 
 function checkNodeCanCopy({ state, presence }: World, { id, name }: Node, prefix: string): void {
   if (presence.get(id) !== "ready")
-    throw new DavitError("unavailable", `${prefix}: ${name} does not answer`, { hint: "see davit node ls" });
+    throw new DavitError("unavailable", `${prefix}: ${name} does not answer`, { hint: "see `davit node ls`" });
   if (!hasOutdatedAgent(state, id)) return;
   throw new DavitError("not_supported", `${prefix}: the agent of ${name} is too old to copy data`, {
-    hint: "run davit upgrade, then try again",
+    hint: "run `davit upgrade`, then try again",
   });
 }
 
@@ -263,7 +263,7 @@ export function resolveImportTarget(
   const isGlobal = servicesMounting(state, volume).some(({ mode }) => mode.kind === "global");
   if (nodeIds.length > 0 && !nodeIds.includes(node.id) && !isGlobal)
     throw new DavitError("conflict", `${prefix}: its data is on ${dataNodeOf(state, volume, prefix).name}`, {
-      hint: `import it there, then run davit volume move ${volume.name} ${node.name}`,
+      hint: `import it there, then run \`davit volume move ${volume.name} ${node.name}\``,
     });
   return { volume, node };
 }

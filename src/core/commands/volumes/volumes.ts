@@ -67,7 +67,7 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
       throw new DavitError(
         "in_use",
         `cannot remove volume ${volume.name}: a task of ${updatedService.name} still uses it, because the service's update has not finished`,
-        { hint: `see davit service explain ${updatedService.name}` },
+        { hint: `see \`davit service explain ${updatedService.name}\`` },
       );
     const transfer = [...state.volumeTransfer.values()].find(({ undoFromVolume }) => undoFromVolume === volume.name);
     if (transfer !== undefined) throw transferInProgressError(`cannot remove volume ${volume.name}`, state, transfer);
@@ -159,7 +159,7 @@ function checkStaleDataIsSafeToDelete(state: State, volume: Volume): void {
   if (transfer !== undefined) throw transferInProgressError(prefix, state, transfer);
   if (isDataMissing(pinOf(state, volume.id)))
     throw new DavitError("conflict", `${prefix}: its current data is gone, so the old data may be all that is left`, {
-      hint: "davit status shows how to get the data back",
+      hint: "`davit status` shows how to get the data back",
     });
 }
 
@@ -171,7 +171,7 @@ function checkNoRunningTask(state: State, { name }: Volume, nodeIds: readonly No
   );
   if (task === undefined) return;
   throw new DavitError("in_use", `cannot delete the old data of ${name}: ${taskName(task, state)} uses it`, {
-    hint: `compare the copies in davit volume ls, and choose one: davit volume use ${name} --node NODE`,
+    hint: `compare the copies in \`davit volume ls\`, and choose one: \`davit volume use ${name} --node NODE\``,
   });
 }
 
@@ -199,7 +199,7 @@ function checkNoTaskOnOtherNode(
   if (activeTask !== undefined) {
     const nodeName = state.node.get(activeTask.nodeId ?? "")?.name ?? "its node";
     throw new DavitError("in_use", `${prefix}: ${taskName(activeTask, state)} uses it on ${nodeName}`, {
-      hint: `stop it first: davit service scale ${state.service.get(activeTask.serviceId)?.name ?? "SERVICE"}=0, or davit node drain ${nodeName}`,
+      hint: `stop it first: \`davit service scale ${state.service.get(activeTask.serviceId)?.name ?? "SERVICE"}=0\`, or \`davit node drain ${nodeName}\``,
     });
   }
 }
@@ -217,7 +217,7 @@ export function abandonVolumeData(input: AbandonDataInput): Command<Volume> {
     const prefix = `cannot ${action} ${volume.name}`;
     if (!isNodeLocalVolume(volume))
       throw new DavitError("conflict", `${prefix}: it is not on one node's disk, so every node can use it`, {
-        hint: `see why its service waits: davit service explain SERVICE`,
+        hint: `see why its service waits: \`davit service explain SERVICE\``,
       });
     const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef);
     const pin = pinOf(state, volume.id);
@@ -230,7 +230,7 @@ export function abandonVolumeData(input: AbandonDataInput): Command<Volume> {
       throw new DavitError(
         "conflict",
         `${prefix}: a global service keeps it in use, so the services could get it again`,
-        { hint: `name their new node: davit volume adopt ${volume.name} --node NODE` },
+        { hint: `name their new node: \`davit volume adopt ${volume.name} --node NODE\`` },
       );
     const cancellations =
       node === undefined

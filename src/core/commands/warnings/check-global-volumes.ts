@@ -40,7 +40,7 @@ function changedModeWarnings(state: State, spec: ServiceSpec, name: string): rea
   }
   if (nodeIds.length < 2 || tiedNodesOf(pin).length > 0) return [];
   return [
-    `volume ${name} has separate data on ${nodeIds.length} nodes, and ${spec.name} gets only that of the node on which it starts. To choose the node: davit volume use ${name} --node NODE`,
+    `volume ${name} has separate data on ${nodeIds.length} nodes, and ${spec.name} gets only that of the node on which it starts. To choose the node: \`davit volume use ${name} --node NODE\``,
   ];
 }
 

@@ -81,7 +81,7 @@ export function missingStandbyWarnings(
   return services.flatMap(({ name, template }) => {
     const leaseMs = taskLeaseMs(template);
     if (leaseMs === undefined) return [];
-    return `${name}: its tasks stop when no coordinator runs for ${leaseMs / 1_000} s, and the coordinator has no standby: davit standby add NODE`;
+    return `${name}: its tasks stop when no coordinator runs for ${leaseMs / 1_000} s, and the coordinator has no standby: \`davit standby add NODE\``;
   });
 }
 

@@ -50,7 +50,7 @@ function warningsOf(state: State, nodes: readonly Node[], { template }: ServiceS
         `no node has ${labelName(attribute)}, so tasks cannot be spread by its values${labelHint(nodes, attribute)}`,
     ),
     ...missingResources.map(
-      ([kind, amount]) => `no node has ${amount} ${kind}: davit node update NODE --generic ${kind}=${amount}`,
+      ([kind, amount]) => `no node has ${amount} ${kind}: \`davit node update NODE --generic ${kind}=${amount}\``,
     ),
     ...(isPlatformUnavailable ? [`no node can run ${placement.platforms.join(" or ")}`] : []),
   ];
@@ -62,7 +62,7 @@ function labelName(attribute: string): string {
 
 /** Suggests the closest value that nodes have for the attribute, or the closest label if no node has the attribute. */
 function constraintHint(state: State, nodes: readonly Node[], constraint: Constraint): string {
-  if (requiresManager(constraint)) return ": davit node update NODE --role manager";
+  if (requiresManager(constraint)) return ": `davit node update NODE --role manager`";
   const { attribute, value } = constraint;
   const values = nodes.flatMap((node) => attributeOf(node, state.nodeStatus.get(node.id), attribute) ?? []);
   if (values.length === 0) return labelHint(nodes, attribute);

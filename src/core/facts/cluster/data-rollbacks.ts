@@ -44,6 +44,6 @@ export function checkNoDataRollback(state: State, { id }: Volume, nodeId: NodeId
 
 export function rollingBackError(stack: string, prefix: string): DavitError {
   return new DavitError("conflict", `${prefix}: ${stack} is being rolled back with its data`, {
-    hint: `wait for that: davit stack rollback ${stack} --data`,
+    hint: `wait for that: \`davit stack rollback ${stack} --data\``,
   });
 }

@@ -4,7 +4,7 @@
 import type { Rebuild, RebuildItem } from "../../model/cluster/rebuild.ts";
 import { findCluster, type State } from "../../model/world.ts";
 
-export const REHEARSAL_REASON = "this cluster is a rehearsal, which makes no backups until davit restore --dismiss";
+export const REHEARSAL_REASON = "this cluster is a rehearsal, which makes no backups until `davit restore --dismiss`";
 
 export function rebuildOf(state: Pick<State, "cluster">): Rebuild | undefined {
   return findCluster(state)?.rebuild;
@@ -19,10 +19,10 @@ export function rebuildWaitReason(state: State, serviceId: string): string | und
   const rebuild = rebuildOf(state);
   const service = rebuild && state.service.get(serviceId);
   if (rebuild === undefined || service === undefined) return undefined;
-  if (rebuild.hasNodes !== true) return "the rebuild waits for its hosts: run davit init --from again";
+  if (rebuild.hasNodes !== true) return "the rebuild waits for its hosts: run `davit init --from` again";
   const name = state.service.get(service.oneOffSourceId ?? "")?.name ?? service.name;
   const item = awaitedItemOf(rebuild, { name, stack: service.stack });
-  return item && `${describeItem(item)} is not back from the backup yet: see davit status`;
+  return item && `${describeItem(item)} is not back from the backup yet: see \`davit status\``;
 }
 
 /** Data that is on its way holds back its whole stack, and other missing data only its own services. */

@@ -48,7 +48,7 @@ export function dataRollbackAdvice(state: State, stack: string | undefined): str
   // New code that has worked is not to blame for a later change of settings.
   const isOlderUpdate = since.slice(0, -1).some(({ outcome }) => outcome === "succeeded");
   if (entry === undefined || repository !== setting.repository || isOlderUpdate) return undefined;
-  return `davit stack rollback ${stack} --data returns the code and the data to ${formatUtcMinute(entry.atMs)}; later writes leave the application, and are kept as old data`;
+  return `\`davit stack rollback ${stack} --data\` returns the code and the data to ${formatUtcMinute(entry.atMs)}; later writes leave the application, and are kept as old data`;
 }
 
 export function newerDataWarning(advice: string): string {

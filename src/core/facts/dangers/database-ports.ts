@@ -40,7 +40,7 @@ export function databasePortDangers(before: State, after: State): readonly Dange
         kind: "database_port_public",
         subject: service,
         message: `${service} would open its ${DATABASES.get(target)} port ${target} to the internet: ${node.name} has a public address, and ufw and firewalld do not filter published ports`,
-        hint: `services reach each other without 'ports', and davit port-forward ${service} ${target} brings the port to your machine. Otherwise name an address: "127.0.0.1:${mapping}" for the hosts themselves, or "0.0.0.0:${mapping}" for everybody`,
+        hint: `services reach each other without 'ports', and \`davit port-forward ${service} ${target}\` brings the port to your machine. Otherwise name an address: "127.0.0.1:${mapping}" for the hosts themselves, or "0.0.0.0:${mapping}" for everybody`,
       };
     });
 }

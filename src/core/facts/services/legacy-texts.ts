@@ -37,11 +37,13 @@ export function hideInLegacyPhrases(text: string, reader: PhraseReader): string 
   );
   // A confined token may not use `--from`, and a restore from the volume's own repository works without it.
   return NAME_LISTS.reduce((result, pattern) => result.replaceAll(pattern, hideOthers), withoutUsers)
-    .replace(/(?<=If the volume lacks that data: davit volume restore \S+) --from \S+(?=\. )/, "")
-    .replace(/If the volume lacks that data: davit volume restore (\S+)\. .*? --force/, (advice, volume: string) =>
-      mayHaveBackupsOf(volume)
-        ? advice
-        : `They may be another stack's. Give the volume another name, or ask an admin for the grant volume=${volume}`,
+    .replace(/(?<=If the volume lacks that data: `?davit volume restore \S+) --from [^\s`]+(?=`?\. )/, "")
+    .replace(
+      /If the volume lacks that data: `?davit volume restore ([^\s`]+)`?\. .*? --force`?/,
+      (advice, volume: string) =>
+        mayHaveBackupsOf(volume)
+          ? advice
+          : `They may be another stack's. Give the volume another name, or ask an admin for the grant volume=${volume}`,
     )
     .replaceAll(OTHER_OBJECT, hideUnknown)
     .replaceAll(/(?<=preempted by \(hidden\))\S* of priority -?\d+/g, "")

@@ -8,7 +8,7 @@ import { isLegacyCleanExit } from "./legacy-texts.ts";
 
 export const CLEAN_EXIT_MESSAGE = "it ended by itself with exit code 0";
 export const CLEAN_EXIT_RESTART_HINT = `${CLEAN_EXIT_MESSAGE}, and its restart policy starts it again: if it is to run once, write restart: on-failure, or make it a job`;
-export const DONE_MESSAGE = "done: it ended with exit code 0, and runs again when it changes or at davit start";
+export const DONE_MESSAGE = "done: it ended with exit code 0, and runs again when it changes or at `davit start`";
 
 /** Scripts that fill a table are quicker, and workers that limit their own lifetime run longer. */
 export const MAX_ONE_TIME_RUN_MS = 300_000;

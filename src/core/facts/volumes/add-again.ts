@@ -15,9 +15,9 @@ export function addAgainCommand(node: {
   readonly site?: string | undefined;
 }): string {
   const { name, host, port = 22, site } = node;
-  if (site !== undefined) return `davit node invite ${name} --site ${site}`;
+  if (site !== undefined) return `\`davit node invite ${name} --site ${site}\``;
   const address = port === 22 ? host : `${host.includes(":") ? `[${host}]` : host}:${port}`;
-  return `davit node add ${quoteWord(`root@${address}`)} --name ${name}`;
+  return `\`davit node add ${quoteWord(`root@${address}`)} --name ${name}\``;
 }
 
 /** Returns the command that brings back a volume's data on a removed node, unless its host is known to have lost it. */

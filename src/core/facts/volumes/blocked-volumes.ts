@@ -124,12 +124,12 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
     return AWAITED_TEXTS[awaited.cause]({
       hosts: awaited.names.join(", "),
       add: addCommandNote(state, awaited.names),
-      dead: `davit node confirm-dead ${awaited.names.length === 1 ? awaited.names.join() : "NODE"}`,
-      ifNew: `If the volume is new, run davit volume adopt ${volume.name} --node NODE`,
+      dead: `\`davit node confirm-dead ${awaited.names.length === 1 ? awaited.names.join() : "NODE"}\``,
+      ifNew: `If the volume is new, run \`davit volume adopt ${volume.name} --node NODE\``,
     });
   const conflict = state.volumePin.get(volume.id)?.conflict;
   if (conflict === undefined) return changedMountReason(state, volume);
-  const noCopyAdvice = `If no copy is left, run davit volume adopt ${volume.name} --node NODE, and then restore a backup if there is one`;
+  const noCopyAdvice = `If no copy is left, run \`davit volume adopt ${volume.name} --node NODE\`, and then restore a backup if there is one`;
   if (conflict.kind === "missing")
     return {
       reason: `newer data may be on ${conflict.nodes.join(", ") || "a node that has not answered"}`,
@@ -140,14 +140,14 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
       ? {
           reason:
             "a global service has given it separate data on each node, and davit cannot tell which node has the data of the other services",
-          hint: `compare the nodes' data in davit volume ls, and choose one: davit volume use ${volume.name} --node NODE`,
+          hint: `compare the nodes' data in \`davit volume ls\`, and choose one: \`davit volume use ${volume.name} --node NODE\``,
         }
       : undefined;
   const { nodes, successorNode } = conflict;
   if (nodes.length === 1 && conflict.lineages.length === 0)
     return {
       reason: `${nodes.join()} has data under this name that has no history, so davit cannot tell whether it is the newest`,
-      hint: `to use it, run davit volume use ${volume.name} --node ${nodes.join()}. ${noCopyAdvice}`,
+      hint: `to use it, run \`davit volume use ${volume.name} --node ${nodes.join()}\`. ${noCopyAdvice}`,
     };
   const successorNote =
     successorNode === undefined
@@ -157,7 +157,7 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
     reason:
       nodes.length > 1
         ? `the copies on ${nodes.join(" and ")} may each have writes that the other lacks${successorNote}`
-        : `the data history recorded on ${nodes.join()} says that the data there is not the current data. That may be on a disk that is not mounted, hidden below a mount, or in a newer backup (davit volume snapshots ${volume.name})`,
+        : `the data history recorded on ${nodes.join()} says that the data there is not the current data. That may be on a disk that is not mounted, hidden below a mount, or in a newer backup (\`davit volume snapshots ${volume.name}\`)`,
     hint: `${chooseCopyAdvice(state, volume)}. ${noCopyAdvice}`,
   };
 }
@@ -172,7 +172,7 @@ function chooseCopyAdvice(state: State, volume: Volume): string {
   const newest = nodeWithNewestCopy(state, volume);
   const node = usable.find((name) => name === newest || usable.length === 1) ?? "NODE";
   const note = newest === undefined ? "" : `. Of the known copies, the one on ${newest} was used or renewed last`;
-  return `compare the copies in davit volume ls, and choose one: davit volume use ${volume.name} --node ${node}. The others are kept${note}`;
+  return `compare the copies in \`davit volume ls\`, and choose one: \`davit volume use ${volume.name} --node ${node}\`. The others are kept${note}`;
 }
 
 /** Returns the name of the node with the newest copy that has files, if there are several times to compare. */
@@ -201,7 +201,7 @@ function changedMountReason(state: State, { name }: Volume): VolumeBlockReason |
     if (item.kind === "service" && item.heldVolumes?.includes(name) === true && state.service.has(item.serviceId ?? ""))
       return {
         reason: `the coordinator was restored, and ${item.description}`,
-        hint: `deploy ${item.stack === undefined ? item.name : `the stack ${item.stack}`} again. If ${item.name} still uses ${name}, davit restore --dismiss also ends the wait`,
+        hint: `deploy ${item.stack === undefined ? item.name : `the stack ${item.stack}`} again. If ${item.name} still uses ${name}, \`davit restore --dismiss\` also ends the wait`,
       };
   return undefined;
 }

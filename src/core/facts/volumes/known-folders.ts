@@ -94,5 +94,5 @@ function folderAfterLook(
 }
 
 export function adoptCommand(source: string, node: string): string {
-  return `davit volume adopt ${quoteWord(source)} --node ${node}`;
+  return `\`davit volume adopt ${quoteWord(source)} --node ${node}\``;
 }

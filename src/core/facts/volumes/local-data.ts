@@ -73,6 +73,6 @@ export function placeOf({ kind, source, target }: LocalData): string {
 /** Says how an image's volume or a host's folder gets to another node, while its own node works. */
 export function leavingAdvice({ kind, source, target }: LocalData): string {
   return kind === "imageVolume"
-    ? `make ${target} a named volume, which davit volume move can move: declare "NAME: { name: ${source} }" under volumes, mount it as NAME:${target}, and deploy`
+    ? `make ${target} a named volume, which \`davit volume move\` can move: declare "NAME: { name: ${source} }" under volumes, mount it as NAME:${target}, and deploy`
     : "copy the folder to another node and deploy with the constraint node.hostname == THAT_NODE";
 }

@@ -6,4 +6,4 @@ export function describeOutsidePaths(paths: readonly string[]): string {
 }
 
 export const OUTSIDE_PATHS_ADVICE =
-  "save those files with davit cp, mount a named volume at exactly that path, give it its own backup and copies settings, deploy, and copy the files back. If they are not needed, mount a tmpfs there";
+  "save those files with `davit cp`, mount a named volume at exactly that path, give it its own backup and copies settings, deploy, and copy the files back. If they are not needed, mount a tmpfs there";

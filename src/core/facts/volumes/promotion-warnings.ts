@@ -28,7 +28,7 @@ export function promotionWarnings(volume: VolumeView, { volumes, nodes, formatAg
   if (backup?.lastAt !== undefined && backup.lastAt > copy.at) {
     const isReady = nodes.some((node) => node.name === copy.node && node.presence === "ready");
     warnings.push(
-      `the last backup is ${formatAge(backup.lastAt)} old, so it may have some of those writes. To use it instead: davit volume restore ${name} --node ${isReady ? copy.node : "NODE"}`,
+      `the last backup is ${formatAge(backup.lastAt)} old, so it may have some of those writes. To use it instead: \`davit volume restore ${name} --node ${isReady ? copy.node : "NODE"}\``,
     );
   }
   if (transfer?.from !== undefined && volume.isMissing !== true)

@@ -44,7 +44,7 @@ export function restoreDataWarnings(
   if (copy?.at === undefined || copy.at <= (backup?.lastAt ?? "") || volume.emptyOn?.includes(copy.node) === true)
     return [...oldCopyWarnings, ...warnings];
   return [
-    `the second copy on ${copy.node} is newer than the last backup, and becomes old data. To use it instead, with the other volumes of its services: davit volume promote ${name}`,
+    `the second copy on ${copy.node} is newer than the last backup, and becomes old data. To use it instead, with the other volumes of its services: \`davit volume promote ${name}\``,
     ...oldCopyWarnings,
     ...warnings,
   ];
@@ -60,6 +60,6 @@ function newerOldCopyWarnings(
     .filter(({ node, at }) => oldOn.includes(node) && !emptyOn.includes(node) && time !== undefined && at > time)
     .map(
       ({ node }) =>
-        `the old data on ${node} is newer than ${source}. To use it instead: davit volume use ${name} --node ${node}`,
+        `the old data on ${node} is newer than ${source}. To use it instead: \`davit volume use ${name} --node ${node}\``,
     );
 }

@@ -11,7 +11,7 @@ import type { State } from "../../model/world.ts";
 import { copiesWith, copyOn, isWithoutCurrentCopy, nodesWith, pinOf } from "./copies.ts";
 
 /** Why davit does not choose a node with stale data for a move or a replica. */
-export const OLD_COPY_REASON = "it has old data, which davit volume prune VOLUME deletes";
+export const OLD_COPY_REASON = "it has old data, which `davit volume prune VOLUME` deletes";
 export const OTHER_DATA_REASON = "it has a Docker volume of that name that davit did not make";
 
 /**
@@ -62,7 +62,7 @@ export function checkNoOtherData(
 ): void {
   if (!hasOtherDataOn(state, [volume], node.id)) return;
   throw new DavitError("conflict", `${prefix}: ${node.name} has a Docker volume of that name that davit did not make`, {
-    hint: `choose another node. Or, if that data is not needed, run docker volume rm ${volume.name} on ${node.name}, and try again in a minute`,
+    hint: `choose another node. Or, if that data is not needed, run \`docker volume rm ${volume.name}\` on ${node.name}, and try again in a minute`,
   });
 }
 
@@ -86,7 +86,7 @@ export function checkDeletesOnlyCurrentData(
     "conflict",
     `${prefix}: --delete-previous would delete ${copy} on ${node.name}, which may have newer data`,
     {
-      hint: `choose another node, or use that data: davit volume use ${volume.name} --node ${node.name}. After that, --delete-previous may delete it`,
+      hint: `choose another node, or use that data: \`davit volume use ${volume.name} --node ${node.name}\`. After that, --delete-previous may delete it`,
     },
   );
 }

@@ -86,9 +86,10 @@ export function uncopyableReason(volume: VolumeSpec): string | undefined {
 
 export function transferInProgressError(prefix: string, state: State, { volumeIds, from }: VolumeTransfer): DavitError {
   const [volume, source] = [state.volume.get(volumeIds[0] ?? ""), state.node.get(from ?? "")];
-  const cancelHint = volume && source && `; to cancel the move, run davit volume move ${volume.name} ${source.name}`;
+  const cancelHint =
+    volume && source && `; to cancel the move, run \`davit volume move ${volume.name} ${source.name}\``;
   return new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
-    hint: `see davit volume ls${cancelHint ?? ""}`,
+    hint: `see \`davit volume ls\`${cancelHint ?? ""}`,
   });
 }
 
@@ -110,7 +111,7 @@ export function checkNoRestore(
 }
 
 export function restoreInProgressHint(volume: string): string {
-  return `wait until it finishes: davit volume inspect ${volume}. To cancel it: davit volume restore ${volume} --cancel`;
+  return `wait until it finishes: \`davit volume inspect ${volume}\`. To cancel it: \`davit volume restore ${volume} --cancel\``;
 }
 
 /** Throws `conflict` if new data would stop tasks on a paused node, where their successors could not start. */
@@ -130,7 +131,7 @@ export function checkNotPaused(
       "conflict",
       `${prefix}: ${node.name} is paused, so the volume's services could not start again`,
       {
-        hint: `first scale those services to 0, or run davit node activate ${node.name}`,
+        hint: `first scale those services to 0, or run \`davit node activate ${node.name}\``,
       },
     );
 }

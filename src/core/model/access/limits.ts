@@ -38,17 +38,17 @@ export const LIMITS: Readonly<Record<LimitName, Limit>> = {
     confinedValue: 200,
     unit: "count",
     noun: "ingress routes and users of routes",
-    remedy: "use fewer routes, users, headers or addresses (davit help limits)",
+    remedy: "use fewer routes, users, headers or addresses (`davit help limits`)",
   },
   /** A node loads this many in a few seconds. Its agent gives up after 30 s. */
   rules: {
     defaultValue: 50_000,
     unit: "count",
     noun: "network rules",
-    remedy: "use fewer networks, published ports, replicas, aliases or callers in policies (davit help limits)",
+    remedy: "use fewer networks, published ports, replicas, aliases or callers in policies (`davit help limits`)",
   },
   /** The default is the number of volumes that one request can declare. */
-  volumes: { defaultValue: 1_000, unit: "count", noun: "volumes", remedy: "remove unused volumes (davit volume ls)" },
+  volumes: { defaultValue: 1_000, unit: "count", noun: "volumes", remedy: "remove unused volumes (`davit volume ls`)" },
   /** The default is the maximum size of one request. */
   specifications: {
     defaultValue: 16 * MIB,
@@ -57,7 +57,7 @@ export const LIMITS: Readonly<Record<LimitName, Limit>> = {
     remedy: "move large values and files into an image or a volume",
   },
   /** The default fits ten versions of an image of 5 GiB, even if they share no layer. */
-  images: { defaultValue: 50 * GIB, unit: "bytes", noun: "of images", remedy: "remove images (davit image ls)" },
+  images: { defaultValue: 50 * GIB, unit: "bytes", noun: "of images", remedy: "remove images (`davit image ls`)" },
   /** This limit applies to each token separately. A push needs room for all its new layers at once. */
   uploads: {
     defaultValue: 20 * GIB,

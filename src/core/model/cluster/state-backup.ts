@@ -39,6 +39,6 @@ export function parseStateBackupName(name: string): StateBackupVersion | undefin
 /** Returns the message with the recovery key, which is shown once when a cluster is created. */
 export function describeRecoveryKey(key: string): string {
   return `recovery key: ${key}
-Keep it outside of the cluster. With it and any node, davit up --restore-from user@node rebuilds a lost coordinator.
+Keep it outside of the cluster. With it and any node, \`davit up --restore-from user@node\` rebuilds a lost coordinator.
 It also opens the backups of volumes, even if all hosts are lost.`;
 }

@@ -17,5 +17,5 @@ export function ingressChoiceOf(node: { readonly labels: Labels } | undefined): 
 
 export function describeIngressChoices(nodeName: string): string {
   const command = `davit node label ${nodeName} ${INGRESS_LABEL}`;
-  return `to give the ports to davit, stop that program for good and run ${command}=on. To keep the node out of the ingress, run ${command}=off`;
+  return `to give the ports to davit, stop that program for good and run \`${command}=on\`. To keep the node out of the ingress, run \`${command}=off\``;
 }

@@ -16,13 +16,13 @@ export const CONDITION_TEXTS = {
   engine: {
     label: "engine down",
     effect: "the node takes no new tasks",
-    remedy: "run 'systemctl status docker' on its host",
+    remedy: "run `systemctl status docker` on its host",
     recoveryMessage: "Docker answers again",
   },
   disk: {
     label: "disk full",
     effect: LOWEST_PRIORITY_EFFECT,
-    remedy: "delete files on its host or enlarge the disk; 'df -h', 'df -i' and 'docker system df' show the usage",
+    remedy: "delete files on its host or enlarge the disk; `df -h`, `df -i` and `docker system df` show the usage",
     recoveryMessage: "its disk can be written to again",
   },
   memory: {
@@ -35,13 +35,13 @@ export const CONDITION_TEXTS = {
     label: "mesh down",
     effect: LOWEST_PRIORITY_EFFECT,
     remedy:
-      "if the reason names a repair, do that. If the agent cannot configure something, 'journalctl -u davit-agent' on its host shows why. Otherwise run davit node check --all: firewalls must allow the mesh's UDP port (by default 51820), and incoming and forwarded traffic on the interfaces davit-wg, davit-vx and davit0. Until then requests to its tasks can fail",
+      "if the reason names a repair, do that. If the agent cannot configure something, `journalctl -u davit-agent` on its host shows why. Otherwise run `davit node check --all`: firewalls must allow the mesh's UDP port (by default 51820), and incoming and forwarded traffic on the interfaces davit-wg, davit-vx and davit0. Until then requests to its tasks can fail",
     recoveryMessage: "the mesh reports no fault any more",
   },
   ingress: {
     label: "ingress down",
     effect: LOWEST_PRIORITY_EFFECT,
-    remedy: `if the reason names a repair, do that. If it names a program: ${describeIngressChoices("NODE")}. 'journalctl -u davit-ingress' on its host shows other causes`,
+    remedy: `if the reason names a repair, do that. If it names a program: ${describeIngressChoices("NODE")}. \`journalctl -u davit-ingress\` on its host shows other causes`,
     recoveryMessage: "its ingress works again",
   },
 } as const;

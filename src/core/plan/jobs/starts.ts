@@ -170,7 +170,7 @@ function reasonAgainstOverlap({ builder, snapshot, spec }: JobContext, activeCou
   if (activeCount >= MAX_ACTIVE_RUNS) return `${activeCount} runs are active, which is the limit`;
   if (activeCount === 0 || spec.overlap !== "allow") return undefined;
   const limit = builder.view.reserveOverlappingRun(snapshot.service);
-  return limit === undefined ? undefined : `one more active run would exceed the limit of ${limit} (davit limits)`;
+  return limit === undefined ? undefined : `one more active run would exceed the limit of ${limit} (\`davit limits\`)`;
 }
 
 function startRun(

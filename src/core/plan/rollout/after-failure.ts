@@ -66,7 +66,7 @@ export function defaultFailureResponse(
     return {
       kind: "pause",
       note: noteOf(
-        `the new task still runs, and may be migrating another service's data. If it becomes healthy, run davit rollout resume ${snapshot.service.name}`,
+        `the new task still runs, and may be migrating another service's data. If it becomes healthy, run \`davit rollout resume ${snapshot.service.name}\``,
       ),
     };
   const migrations = migrationsSince(view.wholeState, [{ id: snapshot.service.id, version: version.version }]);
@@ -108,7 +108,7 @@ export function afterFailedReturn(view: ClusterView, { service, tasks }: Service
   const [volume] = writer.record.volumes;
   const remedy =
     dataRollbackAdvice(view.wholeState, service.stack) ??
-    `davit rollback --data has no backup from before this update${volume === undefined ? "" : `, but davit volume restore ${volume} returns the last one, if there is any`}`;
+    `\`davit rollback --data\` has no backup from before this update${volume === undefined ? "" : `, but \`davit volume restore ${volume}\` returns the last one, if there is any`}`;
   const note = `; version ${service.previousVersion} has changed ${writer.status?.dataCheck?.changedPath}, which version ${service.version} may be unable to use. ${remedy}`;
   return { kind: "pause", note, isDataNewer: true };
 }

@@ -189,7 +189,7 @@ export function dismissRebuild(): Command<readonly string[]> {
     const arriving = items.find((item) => item.state === "pending" && item.reason === undefined);
     if (hasNodes !== true || arriving !== undefined)
       throw new DavitError("conflict", "cannot end the rebuild: its data is not back yet", {
-        hint: "run the command davit init --from again, which waits for it",
+        hint: "run the command `davit init --from` again, which waits for it",
       });
     const { rebuild: _rebuild, ...cluster } = clusterOf(state);
     const givenUp = itemsToGiveUp(items);

@@ -2,10 +2,11 @@
 
 import type { VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { splitRemedy } from "../../model/remedy-commands.ts";
+import { splitAtCommands } from "#core/base/commands-in-text.ts";
+import { isOfferedForCopying } from "../../model/remedy-commands.ts";
 
 export function RemedyText({ remedy }: { readonly remedy: string }): VNode {
-  return <>{splitRemedy(remedy).map(({ kind, text }) => (kind === "command" ? <Command text={text} /> : text))}</>;
+  return <>{splitAtCommands(remedy).map(({ kind, text }) => (kind === "command" ? <Command text={text} /> : text))}</>;
 }
 
 function Command({ text }: { readonly text: string }): VNode {
@@ -16,6 +17,7 @@ function Command({ text }: { readonly text: string }): VNode {
     // A page that is served over plain HTTP has no `navigator.clipboard`.
     setLabel(document.execCommand("copy") ? "Copied" : "Selected");
   };
+  if (!isOfferedForCopying(text)) return <code>{text}</code>;
   return (
     <span class="command">
       <code ref={code}>{text}</code>

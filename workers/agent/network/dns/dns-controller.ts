@@ -198,7 +198,7 @@ function customDnsEntries(task: TaskAssignment): readonly (readonly [string, rea
 
 function listenError(address: string, cause: unknown): DavitError {
   return new DavitError("unavailable", `cannot answer DNS queries at ${address}: ${reasonOf(cause)}`, {
-    hint: `see which program listens there (ss -lnup 'sport = :${DNS_PORT}')`,
+    hint: `see which program listens there (\`ss -lnup 'sport = :${DNS_PORT}'\`)`,
     cause,
   });
 }

@@ -126,7 +126,7 @@ export class BridgeRepair {
         containers: detached.length,
       });
     } catch (error) {
-      this.#fault = `the containers' bridge ${BRIDGE} or its address was deleted, and the agent cannot restore it: ${reasonOf(error)} (run 'systemctl restart docker' on the host)`;
+      this.#fault = `the containers' bridge ${BRIDGE} or its address was deleted, and the agent cannot restore it: ${reasonOf(error)} (run \`systemctl restart docker\` on the host)`;
     }
     // Without a flush, containers would send to the deleted bridge's MAC address for up to a minute. A failed flush is
     // ignored, because the cached address expires anyway.

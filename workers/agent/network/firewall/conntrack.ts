@@ -233,7 +233,7 @@ export class Conntrack implements ConnectionCounter {
       {
         hint:
           result.exitCode === 127
-            ? "install the package 'conntrack' on the host, or run davit upgrade, which installs it"
+            ? "install the package 'conntrack' on the host, or run `davit upgrade`, which installs it"
             : "see the agent's log on the host",
       },
     );

@@ -265,7 +265,7 @@ export class FirewallController implements NetworkController {
     if (plan.kind === "recreateBridge") {
       const reason = `Docker's firewall drops packets from other nodes, because an older Docker created the network ${BRIDGE}`;
       throw new DavitError("unavailable", `cannot open Docker's firewall for packets from other nodes: ${reason}`, {
-        hint: `run davit node drain ${nodeName}, then davit node activate ${nodeName}: this creates the network again`,
+        hint: `run \`davit node drain ${nodeName}\`, then \`davit node activate ${nodeName}\`: this creates the network again`,
       });
     }
     for (const argv of plan.commands) await host.runOrThrow("let packets through Docker's firewall", argv);

@@ -20,7 +20,7 @@ export function describeDroppingChain(listings: ReadonlyMap<string, string>): st
   const [name, droppingRules] = [...listings].find(([, listing]) => dropsContainerTraffic(listing)) ?? [];
   if (name === undefined) return undefined;
   if (name === IPTABLES_CHAIN && droppingRules?.includes("DOCKER") !== true)
-    return "the iptables chain FORWARD drops the traffic of containers, because Docker's rules are missing from it ('systemctl restart docker' adds them again)";
+    return "the iptables chain FORWARD drops the traffic of containers, because Docker's rules are missing from it (`systemctl restart docker` adds them again)";
   return `the nftables chain '${name}' drops the traffic of containers (add the rules 'iifname "davit*" accept' and 'oifname "davit*" accept' at its top)`;
 }
 
@@ -55,7 +55,7 @@ export function describeDroppingLegacyChain(table: string): string | undefined {
     /^-A FORWARD (.* )?-[jg] (?!(DROP|REJECT|LOG)( |$))/.test(rule) && !/(?<!! )--(ct)?state (?!\S*NEW)/.test(rule);
   if (!lines.includes("-P FORWARD DROP") || lines.some(mayAcceptNew)) return undefined;
   const remedy = lines.includes("-N DOCKER-USER")
-    ? "'systemctl restart docker' adds Docker's rules again"
-    : "run 'iptables-legacy -I FORWARD -i davit+ -j ACCEPT' and 'iptables-legacy -I FORWARD -o davit+ -j ACCEPT'";
+    ? "`systemctl restart docker` adds Docker's rules again"
+    : "run `iptables-legacy -I FORWARD -i davit+ -j ACCEPT` and `iptables-legacy -I FORWARD -o davit+ -j ACCEPT`";
   return `the chain FORWARD of iptables-legacy drops the traffic of containers (${remedy})`;
 }

@@ -40,5 +40,5 @@ export function describeLinksWithoutForwarding(links: readonly string[]): string
   if (links.length === 0) return undefined;
   // In the name of a setting, a slash stands for a dot in the interface's name.
   const settings = links.map((link) => `net.ipv4.conf.${link.replaceAll(".", "/")}.forwarding=1`).join(" ");
-  return `forwarding is switched off on ${links.join(" and ")}, which blocks published ports and the containers' own connections there (run 'sysctl -w ${settings}' on the host, and correct it in /etc/sysctl.d or the host's network configuration)`;
+  return `forwarding is switched off on ${links.join(" and ")}, which blocks published ports and the containers' own connections there (run \`sysctl -w ${settings}\` on the host, and correct it in /etc/sysctl.d or the host's network configuration)`;
 }

@@ -66,7 +66,7 @@ export class LinuxFirewallHost implements FirewallHost {
     throw new DavitError(
       "unavailable",
       `cannot isolate the containers of this host from each other: net.bridge.bridge-nf-call-iptables is not 1${writeError === undefined ? "" : `: ${writeError}`}`,
-      { hint: "load the kernel module 'br_netfilter' on the host: modprobe br_netfilter" },
+      { hint: "load the kernel module 'br_netfilter' on the host: `modprobe br_netfilter`" },
     );
   }
 

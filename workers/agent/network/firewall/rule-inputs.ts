@@ -56,7 +56,7 @@ export function nodeAddresses(view: NetworkView, facts: HostNetworkInfo): NodeAd
       "unavailable",
       `cannot create the firewall rules: the coordinator's routes do not include node ${view.node.nodeName} yet`,
       {
-        hint: "the coordinator sends new routes when the node has joined. See davit node ls",
+        hint: "the coordinator sends new routes when the node has joined. See `davit node ls`",
       },
     );
   }

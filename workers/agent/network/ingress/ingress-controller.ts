@@ -484,7 +484,7 @@ export class IngressController implements NetworkController {
     const conflicts = this.#holdersOf(this.#context.portOwners());
     // If davit's own proxy is running, then the ports are taken by that proxy and not by another program.
     if (conflicts.length > 0 && (await this.#context.unit.isActive())) {
-      this.#startError = "the ingress proxy does not answer on its control socket (systemctl restart davit-ingress)";
+      this.#startError = "the ingress proxy does not answer on its control socket (`systemctl restart davit-ingress`)";
       return this.#addProblem(`HTTP routes are not updated on this node: ${this.#startError}`);
     }
     const { stateFiles, unit } = this.#context;

@@ -63,7 +63,7 @@ WantedBy=multi-user.target
 /** HAProxy logs why it gives up, and env logs why it cannot run HAProxy. With --quiet, systemctl may print nothing. */
 function findStartFailure(journal: string, stderr: string): string {
   const logged = journal.split("\n").findLast((line) => line.includes("[ALERT]") || line.startsWith("/usr/bin/env:"));
-  return (logged ?? stderr).trim() || `see journalctl -u ${INGRESS_UNIT} on the host`;
+  return (logged ?? stderr).trim() || `see \`journalctl -u ${INGRESS_UNIT}\` on the host`;
 }
 
 export class ProxyUnit {
@@ -145,7 +145,7 @@ export class ProxyUnit {
     if (result.exitCode === 0) return undefined;
     if (result.exitCode === 127)
       throw new DavitError("unavailable", "cannot start the ingress proxy: this host has no HAProxy", {
-        hint: "install the package 'haproxy', or run davit node add again, which installs it",
+        hint: "install the package 'haproxy', or run `davit node add` again, which installs it",
       });
     const errorLines = `${result.stderr}${result.stdout}`.split("\n").filter((line) => !line.startsWith("[NOTICE]"));
     return errorLines.join("\n").trim();

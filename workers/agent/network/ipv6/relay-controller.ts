@@ -108,6 +108,6 @@ export class Ipv6RelayController implements NetworkController {
 
 function describeFailure(error: unknown): string {
   return (error as NodeJS.ErrnoException).code === "EADDRINUSE"
-    ? "another program listens on it (see ss -6lntup); stop that program, or publish another port"
+    ? "another program listens on it (see `ss -6lntup`); stop that program, or publish another port"
     : reasonOf(error);
 }

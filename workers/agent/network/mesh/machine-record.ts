@@ -67,8 +67,8 @@ export async function detectClone(
   return (
     "this disk now runs on another machine with another address, so the host stays out of the mesh. " +
     (machine.isEdgeNode === true
-      ? "If this machine replaces the node, run davit node invite NODE and join it again"
-      : "If this machine replaces the node, run davit node update NODE --address ADDRESS. If it is a clone, run davit node add USER@HOST")
+      ? "If this machine replaces the node, run `davit node invite NODE` and join it again"
+      : "If this machine replaces the node, run `davit node update NODE --address ADDRESS`. If it is a clone, run `davit node add USER@HOST`")
   );
 }
 

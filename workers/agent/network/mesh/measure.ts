@@ -106,7 +106,7 @@ async function waitForMeshAddress({ name, meshAddress }: MeshNode, link: string)
   const hasAddress = (): boolean => networkInterfaces()[link]?.some(({ address }) => address === meshAddress) === true;
   if (await pollUntil(hasAddress)) return;
   throw new DavitError("not_yet", `cannot measure the mesh: ${name} has not set up its interface ${link}`, {
-    hint: `see why: davit node inspect ${name}`,
+    hint: `see why: \`davit node inspect ${name}\``,
   });
 }
 

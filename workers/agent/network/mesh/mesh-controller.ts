@@ -66,7 +66,7 @@ const LINK_POLL_ATTEMPTS = 100;
 const LINK_POLL_MS = 50;
 const ERROR_PREFIX = "set up the mesh";
 const NO_GATEWAY_PROBLEM =
-  "the cluster has no gateway, so this edge node keeps its previous tunnels. Run davit node update NODE --gateway HOST";
+  "the cluster has no gateway, so this edge node keeps its previous tunnels. Run `davit node update NODE --gateway HOST`";
 
 export class MeshController implements NetworkController {
   readonly name = "mesh";
@@ -371,8 +371,8 @@ export class MeshController implements NetworkController {
     } catch (cause) {
       throw new DavitError("unavailable", `${ERROR_PREFIX}: ${name.replaceAll("/", ".")} cannot be set to ${value}`, {
         hint: name.startsWith("net/bridge/")
-          ? "load br_netfilter (modprobe br_netfilter) and list it in /etc/modules-load.d"
-          : `set it on the host: sysctl -w ${name.replaceAll("/", ".")}=${value}`,
+          ? "load br_netfilter (`modprobe br_netfilter`) and list it in /etc/modules-load.d"
+          : `set it on the host: \`sysctl -w ${name.replaceAll("/", ".")}=${value}\``,
         cause,
       });
     }

@@ -106,7 +106,10 @@ export function evaluateHealth(
   }
   const { kind } = assignment.health.probe;
   if (kind !== "image" && kind !== "none")
-    return { kind: "pending", reason: `this node's agent does not support '${kind}' health checks: run davit upgrade` };
+    return {
+      kind: "pending",
+      reason: `this node's agent does not support '${kind}' health checks: run \`davit upgrade\``,
+    };
   const engineHealth = kind === "image" ? container.engineHealth : undefined;
   if (engineHealth !== undefined) {
     if (engineHealth.status === "healthy" || verdict?.healthy === true) return { kind: "healthy" };

@@ -145,7 +145,7 @@ async function ensureDiskSpace(
   const remedy =
     bytes - holeBytes <= availableBytes
       ? "The installed restic restores sparse files at their full size: install restic 0.15 or newer as /usr/local/bin/restic"
-      : "Free some space there; davit volume prune deletes old data";
+      : "Free some space there; `davit volume prune` deletes old data";
   const alternative =
     fitsAfterDeletion && offersDeletion
       ? ". Or scale the volume's services to 0 and add --delete-previous, which permanently deletes the volume's current data on that node"

@@ -32,6 +32,6 @@ export async function checkRemovable(volumes: EngineVolumes, name: string): Prom
   const ids = (await volumes.containersUsing(name)).map(({ id }) => id.slice(0, 12));
   if (ids.length === 0) return;
   throw new DavitError("conflict", `container ${ids.join(", ")} mounts volume ${name}`, {
-    hint: `stop it if it runs, remove it on that node with docker rm ${ids.join(" ")}, then run the command again`,
+    hint: `stop it if it runs, remove it on that node with \`docker rm ${ids.join(" ")}\`, then run the command again`,
   });
 }

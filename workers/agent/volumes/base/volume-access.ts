@@ -10,13 +10,14 @@ import { isInDockerFolder } from "#ports/engine-volumes.ts";
 import type { VolumeOperationDeps } from "./operation.ts";
 import { availableSpace } from "./space.ts";
 
-export const FREE_SPACE_HINT = "free some space on that node, or use another one. davit volume prune deletes old data";
+export const FREE_SPACE_HINT =
+  "free some space on that node, or use another one. `davit volume prune` deletes old data";
 
 /** Rejects with `conflict` if the volume does not exist, or if its data is not in Docker's own folder. */
 export async function dataPathOf({ volumes }: VolumeOperationDeps, name: string): Promise<string> {
   const volume = await volumes.inspect(name);
   if (volume === undefined)
-    throw new DavitError("conflict", `volume ${name} does not exist on this node`, { hint: "see davit volume ls" });
+    throw new DavitError("conflict", `volume ${name} does not exist on this node`, { hint: "see `davit volume ls`" });
   if (isInDockerFolder(volume)) return volume.path;
   throw new DavitError(
     "conflict",

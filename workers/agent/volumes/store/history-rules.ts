@@ -88,7 +88,7 @@ function goneBackError(volume: string): DavitError {
   return new DavitError(
     "conflict",
     `volume ${volume} on this node has gone back to an earlier state, as after the restore of a disk's snapshot`,
-    { hint: `see its copies with davit volume ls, and choose one with davit volume use ${volume} --node NODE` },
+    { hint: `see its copies with \`davit volume ls\`, and choose one with \`davit volume use ${volume} --node NODE\`` },
   );
 }
 
@@ -96,15 +96,15 @@ function deletedError(volume: string): DavitError {
   return new DavitError(
     "conflict",
     `the data of volume ${volume} on this node was deleted by an import or a restore with --delete-previous that has not finished`,
-    { hint: "davit status shows how to get the data back" },
+    { hint: "`davit status` shows how to get the data back" },
   );
 }
 
 export function noDataFolderError(volume: string): DavitError {
   return new DavitError(
     "conflict",
-    `volume ${volume} has no data folder on this node. If an import, a restore or a move was interrupted, davit volume ls lists the old data as ${volume}.replaced-ID`,
-    { hint: "bring that data back with davit volume use, or see the other ways in davit status" },
+    `volume ${volume} has no data folder on this node. If an import, a restore or a move was interrupted, \`davit volume ls\` lists the old data as ${volume}.replaced-ID`,
+    { hint: "bring that data back with `davit volume use`, or see the other ways in `davit status`" },
   );
 }
 
@@ -112,7 +112,7 @@ export function recreatedError(volume: string): DavitError {
   return new DavitError(
     "conflict",
     `volume ${volume} was deleted on this node, and Docker has created another volume with that name`,
-    { hint: "davit status shows how to get the data back" },
+    { hint: "`davit status` shows how to get the data back" },
   );
 }
 
@@ -123,7 +123,7 @@ export function isOtherEmptyFolder({ folder, history }: VolumeData): boolean {
 
 export function emptiedError(volume: string): DavitError {
   return new DavitError("conflict", `volume ${volume} on this node is empty, and no longer the same directory`, {
-    hint: "mount its disk. davit status shows the other ways to get the data back",
+    hint: "mount its disk. `davit status` shows the other ways to get the data back",
   });
 }
 
@@ -132,7 +132,7 @@ export function unmountedError(volume: string, mountPoint: string): DavitError {
     "conflict",
     `volume ${volume} on this node has lost its disk: nothing is mounted at ${mountPoint}`,
     {
-      hint: "mount its disk. davit status shows the other ways to get the data back",
+      hint: "mount its disk. `davit status` shows the other ways to get the data back",
     },
   );
 }
@@ -142,7 +142,7 @@ function supersededError(volume: string, { role, supersededBy }: DataHistory): D
     supersededBy?.node === undefined ? "" : `, and the data on ${supersededBy.node} has taken its place`;
   const description = role === "replica" ? "only a second copy" : `old data${successor}`;
   return new DavitError("conflict", `volume ${volume} on this node is ${description}`, {
-    hint: `see its copies with davit volume ls, and choose one with davit volume use ${volume} --node NODE`,
+    hint: `see its copies with \`davit volume ls\`, and choose one with \`davit volume use ${volume} --node NODE\``,
   });
 }
 
@@ -186,12 +186,12 @@ export function checkReplaceable({ folder, history }: VolumeData, request: Activ
   const { volume, content, existingData } = request;
   if (history === undefined && existingData === "unknown" && !folder.isEmpty)
     throw new DavitError("conflict", `there is data in a volume ${volume} already, which is not from this cluster`, {
-      hint: `to use that data: davit volume use ${volume} --node NODE. Otherwise copy it elsewhere, and remove the Docker volume`,
+      hint: `to use that data: \`davit volume use ${volume} --node NODE\`. Otherwise copy it elsewhere, and remove the Docker volume`,
     });
   if (content.kind !== "copy" || history?.role !== "primary") return;
   if (!content.source.lineage.supersedes.includes(history.lineage.generation))
     throw new DavitError("conflict", `volume ${volume} has data here that may be newer than the data to be copied`, {
-      hint: "see davit volume ls",
+      hint: "see `davit volume ls`",
     });
 }
 

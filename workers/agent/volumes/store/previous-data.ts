@@ -17,7 +17,7 @@ export async function checkUnused(host: VolumeOperationDeps, volume: string): Pr
   const names = (await activeContainersOf(host.volumes, volume)).map(({ name }) => name);
   if (names.length > 0)
     throw new DavitError("conflict", `cannot delete the current data: container ${names.join(", ")} uses it`, {
-      hint: "scale the volume's services to 0 first: davit service scale SERVICE=0",
+      hint: "scale the volume's services to 0 first: `davit service scale SERVICE=0`",
     });
 }
 

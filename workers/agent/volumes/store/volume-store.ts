@@ -163,7 +163,7 @@ export class VolumeStore {
     const history = await this.#assignRole(request);
     if (history !== undefined) return history;
     throw new DavitError("conflict", `volume ${request.volume} is not on this node's disk`, {
-      hint: "see davit volume ls",
+      hint: "see `davit volume ls`",
     });
   }
 

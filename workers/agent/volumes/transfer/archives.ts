@@ -155,7 +155,7 @@ async function unpack(
 function noSpaceBesidePreviousDataError(): DavitError {
   return noSpaceError(
     "the archive does not fit beside the volume's data, so nothing was changed",
-    "free some space on the node; davit volume prune deletes old data. Or scale the volume's services to 0 and import from a file with --delete-previous (API: deletePrevious=1), which permanently deletes the current data",
+    "free some space on the node; `davit volume prune` deletes old data. Or scale the volume's services to 0 and import from a file with --delete-previous (API: deletePrevious=1), which permanently deletes the current data",
   );
 }
 

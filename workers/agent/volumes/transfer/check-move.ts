@@ -85,7 +85,7 @@ async function checkNoUnmanagedData(
     "conflict",
     `a volume ${volume} exists on the target node, with data that davit does not manage`,
     {
-      hint: `choose another node. Or, if that data is not needed, run docker volume rm ${volume} on that node, then move the volume again`,
+      hint: `choose another node. Or, if that data is not needed, run \`docker volume rm ${volume}\` on that node, then move the volume again`,
     },
   );
 }

@@ -29,7 +29,7 @@ async function checkWritable(path: string, volume: string): Promise<void> {
     const { code } = cause as NodeJS.ErrnoException;
     const problem = code === "ENOSPC" ? "is full" : `cannot be written (${code})`;
     throw new DavitError("conflict", `cannot use ${volume}: its disk ${problem}, so nothing was changed`, {
-      hint: "free some space or repair the disk, then run the command again. davit volume export reads the data as it is",
+      hint: "free some space or repair the disk, then run the command again. `davit volume export` reads the data as it is",
       cause,
     });
   } finally {
