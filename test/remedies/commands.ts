@@ -8,7 +8,7 @@ const { root } = buildCli({ withStackTraces: false, asJson: false });
 
 /** A command ends at punctuation, or before one of these words. */
 const PROSE = "&&|again|and|first|for|if|in|lists|on|or|says|shows|tests|there|to|which|with";
-const WORD = String.raw`(?:'[^']*'|\\'|[^\s'().,;:]|[.,:](?=[^\s)']))+`;
+const WORD = String.raw`(?:'[^']*'|\\'|[^\s'\x60().,;:]|[.,:](?=[^\s)'\x60]))+`;
 const COMMAND = new RegExp(String.raw`\bdavit(?: (?!(?:${PROSE}|davit)(?:[\s,;:)]|\.?$|\. ))${WORD})+`, "g");
 const PLACEHOLDER = /(?<=^|[=@])[A-Z][A-Z_]+$/;
 
