@@ -125,19 +125,21 @@ export class NodeSession {
 
   /**
    * Opens a session on a new stream. Closes the stream if the handshake fails. The result may be closed already.
-   * `awaitOwnStep` is given each step for which the agent waits.
+   * `awaitOwnStep` is given each step for which the agent waits. `awaitTurn` may delay or reject the answer to the
+   * agent's challenge, with which the agent gives up its previous session.
    */
   static async open(
     node: Node,
     stream: ControlStream,
     context: SessionContext,
     awaitOwnStep = (step: Promise<void>): Promise<void> => step,
+    awaitTurn = (): Promise<void> => Promise.resolve(),
   ): Promise<NodeSession> {
     const session = new NodeSession(node, stream, context);
     const reader = new HandshakeReader(stream, context.clock, leaseMsOf(node));
     try {
       const challenge = await reader.next("challenge");
-      await awaitOwnStep(session.#answerChallenge(challenge));
+      await awaitOwnStep(awaitTurn().then(() => session.#answerChallenge(challenge)));
       const welcome = await reader.next("welcome");
       session.#createSenders(welcome);
       await awaitOwnStep(session.#checkWelcome(welcome));

@@ -5,8 +5,9 @@
 import { versionChangeOf } from "#core/assignments/version-changes.ts";
 import { type ConnectionFailure, DavitError, NodeConnectionError, reasonOf } from "#core/base/errors.ts";
 import { asId, type NodeId } from "#core/base/ids.ts";
-import { isEdgeNode } from "#core/facts/nodes/sites.ts";
+import { isEdgeNode, leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { nodesWith } from "#core/facts/volumes/copies.ts";
+import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { Change, Node, ServiceVersion } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { Timer } from "#ports/clock.ts";
@@ -33,6 +34,8 @@ const MAX_INDIRECT_PROBES = 2;
 const SPREAD_PER_HUNDRED_NODES_MS = 100;
 /** Updating this many nodes takes about one time slice. */
 const MAX_NODES_TOLD_AT_ONCE = 50;
+/** A handshake waits this long for an earlier one with the same node. That one's path may have failed halfway. */
+export const MAX_TURN_WAIT_MS = 1_000;
 
 type NodeConnection = {
   node: Node;
@@ -46,6 +49,8 @@ type NodeConnection = {
   isDialing: boolean;
   /** The number of handshakes in which the agent has answered, and the next step is the coordinator's. */
   ownStepCount: number;
+  /** Resolves at the end of the handshake in which the agent has answered last. */
+  lastHandshakeEnded: Promise<void>;
 };
 
 export type SessionsInput = {
@@ -111,6 +116,7 @@ export class Sessions {
           timer: undefined,
           isDialing: false,
           ownStepCount: 0,
+          lastHandshakeEnded: Promise.resolve(),
         });
         this.#scheduleDial(node.id);
       } else if (connection.node !== node) {
@@ -324,10 +330,41 @@ export class Sessions {
 
   /** Opens a session on a stream and closes the node's previous session. The agent closes the previous session too. */
   async #openSession(connection: NodeConnection, stream: ControlStream): Promise<void> {
-    const session = await NodeSession.open(connection.node, stream, this.#context, (step) => {
-      connection.ownStepCount += 1;
-      return step.finally(() => (connection.ownStepCount -= 1));
-    });
+    const ended = Promise.withResolvers<void>();
+    try {
+      const session = await NodeSession.open(
+        connection.node,
+        stream,
+        this.#context,
+        (step) => {
+          connection.ownStepCount += 1;
+          return step.finally(() => (connection.ownStepCount -= 1));
+        },
+        () => this.#awaitTurn(connection, ended.promise),
+      );
+      this.#useSession(connection, session);
+    } finally {
+      ended.resolve();
+    }
+  }
+
+  /**
+   * Waits for the node's earlier handshakes, and rejects if one succeeds. Each side keeps the session that opened last.
+   * Simultaneous handshakes can end in another order on each side, and each would then close the one that the other keeps.
+   */
+  async #awaitTurn(connection: NodeConnection, ended: Promise<void>): Promise<void> {
+    const { node, session: sessionBefore, lastHandshakeEnded: earlier } = connection;
+    connection.lastHandshakeEnded = ended;
+    const turn = Promise.withResolvers<void>();
+    const timer = this.#context.clock.after(scaledTimeoutMs(MAX_TURN_WAIT_MS, leaseMsOf(node)), turn.resolve);
+    void earlier.then(turn.resolve);
+    await turn.promise;
+    timer.cancel();
+    if (connection.session !== undefined && connection.session !== sessionBefore)
+      throw new DavitError("unavailable", "the node is connected already");
+  }
+
+  #useSession(connection: NodeConnection, session: NodeSession): void {
     if (session.closeReason !== undefined) {
       // Its report may have overwritten a newer one of the open session. An agent repeats that only in a new handshake.
       connection.session?.close("an overlapping connection has ended");

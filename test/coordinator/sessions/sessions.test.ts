@@ -2,7 +2,7 @@
 // plays the agents.
 
 import { expect, test } from "vitest";
-import { Sessions } from "#coordinator/sessions/sessions.ts";
+import { MAX_TURN_WAIT_MS, Sessions } from "#coordinator/sessions/sessions.ts";
 import { type AgentFrame, HANDSHAKE_VERSION } from "#core/protocol/frames.ts";
 import { CoordinatorSide, createKeys } from "#test/agent/coordinator-side.ts";
 import { createLink, type Link, until } from "#test/agent/link.ts";
@@ -39,10 +39,34 @@ async function startSessions(nodeCount: number, isSlow: (connection: number) => 
   return { clock, coordinator, state, links, sessions };
 }
 
-test("a late report from a replaced connection ends the open session, so that the agent reports again", async () => {
-  const { links, sessions } = await startSessions(2, (connection) => connection === 1);
-  await until("n2 is connected", () => sessions.isOpen(nodeId("n2")));
+test("two probes that reach a node at once open one session, so that both sides keep the same", async () => {
+  const { links, sessions } = await startSessions(3);
+  await until("all are connected", () => ["n1", "n2", "n3"].every((name) => sessions.isOpen(nodeId(name))));
   expect(await sessions.probeThrough(nodeId("n1"))).toBe(true);
+
+  const probes = links.slice(3).map(({ coordinator }) => coordinator);
+  expect(probes.map(({ sent }) => sent.some(({ type }) => type === "open"))).toEqual([true, false]);
+  expect(probes.map(({ closed }) => closed)).toEqual([undefined, "the node is connected already"]);
+});
+
+test("a handshake that waits for another one goes on at once when that one fails", async () => {
+  const { clock, links, sessions } = await startSessions(2, (connection) => connection === 1);
+  await until("n2 is connected", () => sessions.isOpen(nodeId("n2")));
+  const probing = sessions.probeThrough(nodeId("n1"));
+  await clock.advance(1);
+  expect(links[2]?.coordinator.sent).toEqual([]);
+
+  links[0]?.agent.close("the link has failed");
+  expect(await probing).toBe(true);
+});
+
+test("a late report from a replaced connection ends the open session, so that the agent reports again", async () => {
+  const { clock, links, sessions } = await startSessions(2, (connection) => connection === 1);
+  await until("n2 is connected", () => sessions.isOpen(nodeId("n2")));
+  const probing = sessions.probeThrough(nodeId("n1"));
+  await until("the probe waits for its turn", () => sessions.waitsForCoordinator(nodeId("n1")));
+  await clock.advance(MAX_TURN_WAIT_MS);
+  expect(await probing).toBe(true);
   const [slow, , probe] = links;
   expect(probe?.coordinator.closed).toBeUndefined();
 
