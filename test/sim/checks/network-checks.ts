@@ -152,9 +152,9 @@ export class NetworkChecks extends BaseObserver {
     const { network, nowMs, peerIntervalMs } = simulation;
     const isAwake = ({ core, agentLife }: Host): boolean =>
       core !== undefined && (agentLife?.pausedUntilMs ?? 0) <= nowMs;
-    // An agent that lost its files does not know its kernel's rules until a coordinator sends routes.
-    if (!isAwake(host) || host.core?.routes.version === undefined || host.rules.trouble > 0 || network.isDegraded)
-      return undefined;
+    // An agent that lost its files cannot write rules until a coordinator has sent both its routes and its assignments.
+    const canWriteRules = host.core?.routes.version !== undefined && host.core.assignments.node !== undefined;
+    if (!isAwake(host) || !canWriteRules || host.rules.trouble > 0 || network.isDegraded) return undefined;
     if (owner === host || owner.plan.site !== host.plan.site || !this.#cluster.state.node.has(owner.id))
       return undefined;
     const isSilent = !owner.isUp || owner.agentLife?.isAlive !== true;
