@@ -126,6 +126,39 @@ test("staging beside production, and two clients with the same file, raise no al
   await deployIn("client-b", undefined, DEPLOY);
 });
 
+test("the hint for a volume with other options replaces that volume, and the stack's database keeps its rows", async () => {
+  const project = new DatabaseProject(cluster, "files");
+  for (const node of cluster.nodes)
+    await lab.on(node, "for age in old new; do mkdir -p /srv/$age && echo $age >/srv/$age/index.html; done");
+  const compose = (key: string, age: string): void => {
+    const web = { image: `${lab.registry}/web:v1`, volumes: [`${key}:/files`], stop_grace_period: "0s" };
+    const db = { image: project.postgres, environment: { POSTGRES_DB: "app" }, volumes: [`db:${DATA}`] };
+    const options = { type: "none", o: "bind", device: `/srv/${age}` };
+    project.write("compose.yaml", { services: { web, db }, volumes: { db: {}, [key]: { driver_opts: options } } });
+  };
+  const page = (): Promise<string> => project.must("davit exec web cat /files/index.html");
+  compose("files", "old");
+  await project.fill();
+  compose("files", "new");
+  const said = await project.refused();
+  expect(said).toContain("differs in driver_opts.device");
+  expect(await page()).toBe("old");
+
+  compose("renamed", "new");
+  await project.must(`${DEPLOY} --yes`);
+  expect(await page()).toBe("new");
+  await project.must("davit rollback");
+  expect(await page()).toBe("old");
+
+  compose("files", "new");
+  await project.must(quotedIn(said, /deleted, run (davit .*?), then/));
+  await project.must(quotedIn(said, /then run (davit .*?), and deploy again/));
+  await project.must(DEPLOY);
+  expect(await page()).toBe("new");
+  await expectRows(project);
+  for (const node of cluster.nodes) expect(await lab.on(node, "cat /srv/old/index.html")).toBe("old");
+});
+
 test("a new volume with backups in the cluster's repository is a danger, unless its owner has deleted it", async () => {
   const project = new DatabaseProject(cluster, "saved");
   for (const { name } of await cluster.coordinator.get<{ name: string }[]>("/v1/stacks"))
