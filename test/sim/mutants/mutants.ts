@@ -367,6 +367,14 @@ const PLANS: readonly Mutant[] = [
 
 const AGENTS: readonly Mutant[] = [
   {
+    name: "two handshakes with one agent run at the same time",
+    in: "Sessions.#openSession",
+    find: "() => this.#awaitTurn(connection, ended.promise)",
+    replace: "undefined",
+    // Usually the next probe connects in time, which hides this bug.
+    test: { file: "test/coordinator/sessions/sessions.test.ts", title: "two probes that reach a node at once" },
+  },
+  {
     name: "an agent starts a task that it should only prepare",
     invariant: "S6",
     in: "mayStartNow",
