@@ -71,7 +71,7 @@ test("when two coordinators compete, the one accepted by two of three nodes keep
 test("when a node rejects the coordinator, the command that repairs the node appears in the node's status message and in a single event", () => {
   const { cluster, first } = split(3);
   const refusal = cluster.running?.coordinator.refusalReasonOf(first.id);
-  expect(refusal).toContain("run as root on n1: cd /var/lib/davit && rm -rf epoch.json work.json routes.json");
+  expect(refusal).toContain("run as root on n1: `cd /var/lib/davit && rm -rf epoch.json work.json routes.json");
   expect(cluster.running?.coordinator.statusMessageOf(first.id)).toBe(refusal);
   const events = cluster.machine.file.events.filter(({ type }) => type === "node.refused");
   expect(events.map(({ message }) => message)).toEqual([`n1 ${refusal}`]);
