@@ -126,3 +126,8 @@ CREATE TABLE kept_hostname (
   id TEXT NOT NULL UNIQUE,
   record TEXT NOT NULL CHECK (json_valid(record))
 ) STRICT;
+
+-- The entry of an added node had its SSH user only in the message, "joined USER@HOST".
+UPDATE audit
+SET record = json_set(record, '$.sshUser', substr(record ->> 'message', 8, instr(record ->> 'message', '@') - 8))
+WHERE action = 'node.add' AND record ->> 'message' LIKE 'joined %@%';

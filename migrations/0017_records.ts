@@ -70,6 +70,9 @@ function listsIn(cluster: OldLists, configFiles: ReadonlySet<string>): Readonly<
   };
 }
 
+/** Takes back what 0017_lists.sql does to rows that are no records. */
+export const revertSql = "UPDATE audit SET record = json_remove(record, '$.sshUser') WHERE action = 'node.add'";
+
 export function revert(rows: Rows): Rows {
   const state = emptyState();
   for (const [kind, all] of rows) for (const row of all) state[kind].set(row.id, row as never);

@@ -52,6 +52,7 @@ export interface NetworkController {
   readonly name: string;
   /** A problem that remains after everything possible was applied. It is reported, but blocks nothing. */
   readonly reportedProblem?: string | undefined;
+  readonly ingressFault?: NodeStatus["ingressFault"] | undefined;
   /** Set if the problem is so serious that the controller does not work at all, even though `apply` resolved. */
   readonly fatalError?: string | undefined;
   /** The services with a route that is missing or outdated until the ingress proxy reloads, although `apply` resolved. */

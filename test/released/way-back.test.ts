@@ -50,6 +50,7 @@ test("the database of the last release has the same rows after an upgrade and it
   const before = tablesIn(dir);
   await load(dir);
   expect(JSON.stringify(tablesIn(dir))).not.toContain("sealedPrivateJwk");
+  expect(JSON.stringify(tablesIn(dir))).toContain('"sshUser":"root"');
   await downgradeStore(dir, LAST_SCHEMA);
   expect(tablesIn(dir)).toEqual(before);
 });

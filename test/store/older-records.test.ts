@@ -38,6 +38,12 @@ test.each([
   });
 });
 
+test("a task that was restarted after exit code 0 says so in a field", () => {
+  const reason = "it ended by itself with exit code 0, and its restart policy starts it again: if it is to run once, …";
+  const status = { reason: "", failureHistory: { atMs: [], reason } };
+  expect(converted("taskStatus", status)).toEqual({ ...status, hasExitedCleanly: true });
+});
+
 test("a repository check that has found earlier backups says so in a field", () => {
   const repositoryCheck = { atMs: 1, failure: "the volume is new to davit, but the repository has backups" };
   expect(converted("volumeBackup", { repositoryCheck })).toEqual({

@@ -5,7 +5,8 @@ import type { Source } from "./sources.ts";
 
 /** The files that may match such a phrase. */
 export const SENTENCE_READERS: readonly string[] = [
-  // Holds the frozen phrases.
+  // These hold the frozen phrases.
+  "src/core/protocol/previous-reports.ts",
   "src/core/facts/services/legacy-texts.ts",
   // These change only how something is shown, or match the names of commands.
   "src/cli/commands/services/ps.ts",

@@ -79,8 +79,10 @@ export function migrateBack(
   }
   saveBackup(revertedVersions.at(-1) ?? 0);
   database.transaction(() => {
-    for (const { revert } of revertedVersions.toReversed().flatMap((version) => CONVERSIONS.get(version) ?? []))
+    for (const { revert, revertSql } of revertedVersions.toReversed().flatMap((one) => CONVERSIONS.get(one) ?? [])) {
       writeRows(database, revert(readRows(database, RECORD_KINDS)));
+      database.exec(revertSql);
+    }
     // Drop indexes first, because dropping a table also drops its indexes.
     for (const kind of ["index", "table"])
       for (const [name, schemaObject] of currentSchema)

@@ -136,6 +136,13 @@ export const TASK_FAILURE_CAUSES = [
 ] as const;
 export type TaskFailureCause = (typeof TASK_FAILURE_CAUSES)[number];
 
+/**
+ * What a node's network error is about. `rejected`: among other things, the proxy has rejected a route or certificate.
+ * `awaits_reload`: nothing is wrong, but changes wait for the proxy's next reload.
+ */
+export const INGRESS_FAULTS = ["rejected", "awaits_reload"] as const;
+export type IngressFault = (typeof INGRESS_FAULTS)[number];
+
 /** Error codes are part of the public API: add new ones, but never rename one. */
 export type ErrorCode =
   | "invalid_input"

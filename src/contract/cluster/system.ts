@@ -86,6 +86,8 @@ const auditSchema = z
     subject: text,
     outcome: z.enum(["ok", "refused"]),
     message: text,
+    /** For an added node: the user that davit logged in as. */
+    sshUser: optional(text),
     /** Repeated refusals share one entry. `count` is the number of refusals, and `firstAt` is the time of the first. */
     count: optional(integer),
     firstAt: optional(timestamp),

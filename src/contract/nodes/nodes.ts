@@ -1,7 +1,7 @@
 // Defines the API schemas and endpoints for nodes: listing, joining, updating and removing them.
 
 import { z } from "@hono/zod-openapi";
-import { NODE_CONDITIONS, NODE_ROLES } from "../base/constants.ts";
+import { INGRESS_FAULTS, NODE_CONDITIONS, NODE_ROLES } from "../base/constants.ts";
 import { endpoint, booleanParam } from "../base/endpoint.ts";
 import { acceptParam, patchMap, shortText } from "../base/fields.ts";
 import type { Infer } from "../base/infer.ts";
@@ -42,6 +42,8 @@ const nodeSchema = z
     message: text,
     /** Set if `message` says that the host shuts down, or that the node's network or routes have a fault. */
     fault: optional(z.enum(["shutting_down", "network"])),
+    /** Set if `message` says that the proxy has rejected a route, or only that changes wait for its next reload. */
+    ingressFault: optional(z.enum(INGRESS_FAULTS)),
     /**
      * The error of the node's container engine, with a hint. Absent while the engine responds, and while the node is
      * disconnected.

@@ -24,7 +24,6 @@ import { volumesOnRemovedNodes } from "#core/commands/nodes/node-data.ts";
 import { updateNode } from "#core/commands/nodes/nodes.ts";
 import { clusterOf, hasIpv6Endpoint, nodesAtSameAddress } from "#core/facts/nodes/nodes.ts";
 import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
-import { JOINED } from "#core/facts/services/legacy-texts.ts";
 import { type AuditDraft, DEFAULT_MESH_PORT, type Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { Clock } from "#ports/clock.ts";
@@ -388,5 +387,6 @@ function auditEntryOf(
 ): AuditDraft {
   const address = isIP(host) === 0 ? host : `${withBrackets(host)}:${port}`;
   const remark = replaced === undefined ? "" : `, and removed the node ${replaced.name} that it replaces`;
-  return { actor, action: "node.add", subject, outcome: "ok", message: `${JOINED} ${user}@${address}${remark}` };
+  const message = `joined ${user}@${address}${remark}`;
+  return { actor, action: "node.add", subject, outcome: "ok", message, sshUser: user };
 }

@@ -18,6 +18,7 @@ import { MAX_IMAGE_VOLUMES } from "#core/model/services/mounts.ts";
 import { applyChanges, copyState, type State } from "#core/model/world.ts";
 import { deleteTaskRecords } from "#core/plan/tasks/step.ts";
 import type { Welcome } from "#core/protocol/frames.ts";
+import { withPresentNodeFields, withPresentTaskFields } from "#core/protocol/previous-reports.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { CommitQueue, CommitRequest } from "../base/commit-queue.ts";
@@ -58,7 +59,7 @@ export class ReportBatcher {
   }
 
   addTaskStatuses(nodeId: NodeId, statuses: readonly TaskStatus[], removedTasks: readonly string[]): void {
-    for (const status of statuses) {
+    for (const status of statuses.map(withPresentTaskFields)) {
       const pending = this.#tasks.get(status.id);
       const newer = mergeStatus(pending?.nodeId === nodeId ? pending.status : undefined, shortenTexts(status));
       if (newer !== undefined) this.#tasks.set(status.id, { nodeId, status: newer });
@@ -70,7 +71,7 @@ export class ReportBatcher {
   }
 
   addNodeReport(nodeId: NodeId, nodeReport: NodeReport): void {
-    this.#nodeReports.set(nodeId, nodeReport);
+    this.#nodeReports.set(nodeId, withPresentNodeFields(nodeReport));
     this.#schedule(URGENT_BATCH_MS);
   }
 

@@ -13,8 +13,9 @@ export function stateRank(state: TaskState): number {
  * Returns the status to store, or undefined if the report is not newer than the stored status. Statuses are ordered by
  * attempt, then by state. If both are equal, the report wins, unless it changes nothing or would clear `exhausted`.
  */
-export function mergeStatus(stored: TaskStatus | undefined, reported: TaskStatus): TaskStatus | undefined {
-  if (stored === undefined) return reported;
+export function mergeStatus(stored: TaskStatus | undefined, report: TaskStatus): TaskStatus | undefined {
+  if (stored === undefined) return report;
+  const reported: TaskStatus = { ...report, ...(stored.hasExitedCleanly && { hasExitedCleanly: true }) };
   // An agent that has lost its data may report too few attempts, or an earlier state. If the report says that the task
   // will not run again, record that anyway.
   if (reported.attempt <= stored.attempt && willNotRunAgain(reported) && !willNotRunAgain(stored))

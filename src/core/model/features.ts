@@ -21,6 +21,8 @@ export const FIRST_PROTOCOL = {
   knownFolders: 12,
   /** Agents merge edited files into a volume that tasks have written to, and list chosen paths of a volume. */
   mergedEdits: 12,
+  /** Agents report `ingressFault`. */
+  ingressFaults: 12,
 } as const;
 
 export type Feature = keyof typeof FIRST_PROTOCOL;

@@ -3,7 +3,7 @@
 // assigned state (Rollout, Task). Sessions with agents write the observed state (TaskStatus, NodeStatus). Only desired
 // records have an `index`. The index increases with each change of the record and serves as the ETag. Pure.
 
-import type { TaskFailureCause, TaskState } from "#contract/base/constants.ts";
+import type { IngressFault, TaskFailureCause, TaskState } from "#contract/base/constants.ts";
 import type { VersionSource } from "#contract/services/service-spec.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "../base/ids.ts";
 import type { RegistryLogin } from "./access/registry-login.ts";
@@ -608,6 +608,7 @@ export type NodeStatus = {
   }[];
   /** The error that prevents the node from applying its routes. Absent if there is none. */
   readonly networkError?: string;
+  readonly ingressFault?: IngressFault;
   /**
    * The state of the watchdog, which stops tasks whose lease has expired. `problem` says why the watchdog does not
    * work. `isTesting` is set while the agent's first test of it runs. Absent if the agent is too old for a watchdog.
@@ -796,6 +797,8 @@ export type AuditDraft = {
   readonly subject: string;
   readonly outcome: "ok" | "refused";
   readonly message: string;
+  /** For an added node: the user that davit logged in as. */
+  readonly sshUser?: string;
   /**
    * For refused requests: `count` is the number of requests that this entry combines, and `firstAtMs` is the time of
    * the first request. The entry's own time is the time of the last request.

@@ -6,7 +6,6 @@ import type { TaskView } from "#contract/services/tasks.ts";
 import type { ConnectionFailure } from "../base/errors.ts";
 import { withBrackets } from "../base/ip-address.ts";
 import { quoteWord } from "../base/shell-word.ts";
-import { namesRejectionByProxy, onlyWaitsForReload } from "../facts/services/legacy-texts.ts";
 import type { CoordinatorPause } from "../lease/acceptance.ts";
 import { isOutdated, PREVIOUS_RELEASE } from "../model/features.ts";
 import { conditionTexts, describeCondition } from "../model/nodes/node-conditions.ts";
@@ -220,23 +219,22 @@ function messageWithoutConditions({ message, conditions = [] }: NodeView): strin
 }
 
 function degradedProblem(node: NodeView): ProblemDetails | undefined {
-  const { name, presence, fault } = node;
+  const { presence, fault, ingressFault } = node;
   const message = messageWithoutConditions(node);
-  if (presence !== "ready" || message === "" || onlyWaitsForReload(message)) return undefined;
+  if (presence !== "ready" || message === "" || ingressFault === "awaits_reload") return undefined;
   return {
     kind: "node_degraded",
     severity: "warning",
     summary: DEGRADED_SUMMARIES[fault ?? "other"],
     reason: message,
-    remedy:
-      fault === "shutting_down" ? "If the host does not come back by itself, start it." : degradedRemedy(name, message),
+    remedy: fault === "shutting_down" ? "If the host does not come back by itself, start it." : degradedRemedy(node),
   };
 }
 
-function degradedRemedy(node: string, message: string): string {
-  return namesRejectionByProxy(message)
+function degradedRemedy({ name, ingressFault }: NodeView): string {
+  return ingressFault === "rejected"
     ? "Correct that route or certificate. davit ingress ls shows its service."
-    : `Remove the cause on the host. davit node check ${node} tests its network.`;
+    : `Remove the cause on the host. davit node check ${name} tests its network.`;
 }
 
 /**

@@ -7,7 +7,6 @@ import { resolveService } from "#core/commands/base/resolve.ts";
 import { confirmDead, removeNode } from "#core/commands/nodes/nodes.ts";
 import { restartService, rollbackService } from "#core/commands/services/services.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { CLEAN_EXIT_RESTART_HINT } from "#core/facts/services/restarts.ts";
 import type { Task, TaskStatus } from "#core/model/records.ts";
 import { BackedUpCluster, composeStack } from "#test/fakes/backed-up-cluster.ts";
 
@@ -44,10 +43,6 @@ test.each([
 
 test.each<[string, Partial<TaskStatus>]>([
   ["was restarted after exit code 0", { attempt: 2, hasExitedCleanly: true }],
-  [
-    "was restarted so by an agent of 0.6.0",
-    { attempt: 2, failureHistory: { atMs: [], reason: CLEAN_EXIT_RESTART_HINT } },
-  ],
   ["has served a port", { listeningPorts: [80] }],
   ["has run for more than five minutes", { startedAtMs: 0 }],
 ])("the next task of a service that %s is always restarted", (_, status) => {

@@ -79,14 +79,14 @@ test.each([
 
 test("the remedy for a route that a node's proxy rejects is to correct the route, not the host", () => {
   const message = "network: route a.test/ is left out because the proxy rejected it: bad address";
-  expect(problemsIn({ nodes: [nodeView("n1", { message })] })[0]?.remedy).toContain("Correct that route");
+  const node = nodeView("n1", { message, ingressFault: "rejected" });
+  expect(problemsIn({ nodes: [node] })[0]?.remedy).toContain("Correct that route");
 });
 
 test("a route that waits for the proxy's next reload is no problem of the node, unless something else is wrong", () => {
-  const waits = "a.test/: changes take effect with the next reload of the ingress, within a minute";
-  const problemsWith = (message: string) => problemsIn({ nodes: [nodeView("n1", { message, fault: "network" })] });
-  expect(problemsWith(`network: ingress: ${waits}`)).toEqual([]);
-  expect(problemsWith(`network: firewall: nft failed; ingress: ${waits}`)).toMatchObject([{ kind: "node_degraded" }]);
+  const node = nodeView("n1", { message: "network: ingress: a.test/: changes wait", fault: "network" });
+  expect(problemsIn({ nodes: [{ ...node, ingressFault: "awaits_reload" }] })).toEqual([]);
+  expect(problemsIn({ nodes: [node] })).toMatchObject([{ kind: "node_degraded" }]);
 });
 
 test.each([

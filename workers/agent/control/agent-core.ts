@@ -74,7 +74,7 @@ type LoadedStores = {
   readonly superseded: ReadonlyMap<string, string>;
 };
 
-type NetworkFacts = Pick<Welcome["node"], "networkError" | "reachedGateways">;
+type NetworkFacts = Pick<Welcome["node"], "networkError" | "ingressFault" | "reachedGateways">;
 
 export class AgentCore implements SharedSessionState {
   readonly nodeId: string;
@@ -522,10 +522,11 @@ export class AgentCore implements SharedSessionState {
   }
 
   #networkFacts(): NetworkFacts {
-    const { problem } = this.#network;
+    const { problem, ingressFault } = this.#network;
     const reachedGateways = this.#ports.networkControllers.flatMap((each) => each.reachedGateways ?? []);
     return {
       ...(problem === undefined ? {} : { networkError: problem }),
+      ...(ingressFault && { ingressFault }),
       ...(reachedGateways.length === 0 ? {} : { reachedGateways }),
     };
   }

@@ -5,6 +5,7 @@
 // rules. However, the node reports the routes as applied only after both stages, because until then the proxy may still
 // send requests to a task that was removed from load balancing.
 
+import type { IngressFault } from "#contract/base/constants.ts";
 import { backoffMs } from "#core/base/backoff.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import type { TaskId } from "#core/base/ids.ts";
@@ -72,6 +73,8 @@ class NetworkDriver {
   #readyTasks: ReadonlySet<TaskId> = new Set();
   /** For each controller that has a problem of any severity, the reason. */
   readonly #problems = new Map<string, string>();
+  /** The kind of the ingress's entry in `#problems`. */
+  ingressFault: IngressFault | undefined;
   /** For each controller that failed completely in its last run, the reason. */
   readonly #failures = new Map<string, string | undefined>();
 
@@ -216,7 +219,8 @@ class NetworkDriver {
     try {
       await controller.apply(view);
       this.#failures.set(controller.name, controller.fatalError);
-      this.#setProblem(controller.name, controller.fatalError ?? controller.reportedProblem);
+      const fault = controller.fatalError === undefined ? controller.ingressFault : undefined;
+      this.#setProblem(controller.name, controller.fatalError ?? controller.reportedProblem, fault);
       if (!this.#loop.isStopped) this.#context.onControllerApplied(controller, view);
       return true;
     } catch (error) {
@@ -228,9 +232,10 @@ class NetworkDriver {
     }
   }
 
-  #setProblem(name: string, problem: string | undefined): void {
+  #setProblem(name: string, problem: string | undefined, fault?: IngressFault): void {
     if (this.#problems.get(name) === problem || this.#loop.isStopped) return;
     const { log, onChange } = this.#context;
+    this.ingressFault = fault;
     if (problem === undefined) {
       this.#problems.delete(name);
       log.info("the network works again", { part: name });
@@ -288,6 +293,11 @@ export class NetworkStages {
       (message) => message !== undefined,
     );
     return problems.length === 0 ? undefined : problems.join("; ");
+  }
+
+  get ingressFault(): IngressFault | undefined {
+    const fault = this.#ingressStage?.ingressFault;
+    return fault === "awaits_reload" && this.#baseStage.partialProblems !== undefined ? undefined : fault;
   }
 
   /** The reason why the network that containers need does not work, if any. */

@@ -84,6 +84,10 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
   const engineFailure = conditions.find(({ name }) => name === "engine");
   const engineError = engineFailure === undefined ? undefined : describeCondition("engine", engineFailure);
   const routesStale = sessionStatus.routesLagMs > DEREGISTRATION_TIMEOUT_MS;
+  const fault = faultOf(world, node, routesStale);
+  // The message has the network error unless the session has one of its own, and stale routes are more than a wait.
+  const isOnlyWaiting = status?.ingressFault === "awaits_reload";
+  const showsIngressFault = fault === "network" && sessionStatus.message === "" && !(isOnlyWaiting && routesStale);
   return {
     id: node.id,
     index: node.index,
@@ -99,7 +103,8 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
       conditions,
       statusMessage(sessionStatus, status?.networkError, world.shuttingDown?.has(node.id) === true),
     ),
-    ...optionalField("fault", faultOf(world, node, routesStale)),
+    ...optionalField("fault", fault),
+    ...optionalField("ingressFault", showsIngressFault ? status?.ingressFault : undefined),
     ...optionalField("conditions", conditions.length === 0 ? undefined : conditions),
     ...optionalField("engineTrouble", engineError),
     ...(sessionStatus.needsUpgrade ? { needsUpgrade: true as const } : {}),

@@ -4,7 +4,7 @@ import type { DavitClient } from "#client/types.ts";
 import type { JoinRequest, NodeLogin, NodeView } from "#contract/nodes/nodes.ts";
 import type { ErrorDetail } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
-import { joinUserOf } from "#core/facts/services/legacy-texts.ts";
+import { sshUserOf } from "#core/protocol/previous-reports.ts";
 import type { CliContext } from "../../base/context.ts";
 import { JoinProgressPrinter } from "../../operations/nodes/join-progress.ts";
 import { JoinPrompts } from "../../operations/nodes/join-prompts.ts";
@@ -136,9 +136,9 @@ async function readJoinUsers(client: DavitClient): Promise<ReadonlyMap<string, s
     const page = await client("GET /v1/audit", { since });
     const lastEntry = page.at(-1);
     if (lastEntry === undefined) return users;
-    for (const { action, subject, message } of page) {
-      const user = action === "node.add" ? joinUserOf(message) : undefined;
-      if (user !== undefined) users.set(subject, user);
+    for (const entry of page) {
+      const user = entry.action === "node.add" ? sshUserOf(entry) : undefined;
+      if (user !== undefined) users.set(entry.subject, user);
     }
     since = lastEntry.seq;
   }

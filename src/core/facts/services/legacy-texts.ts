@@ -2,11 +2,6 @@
 // the patterns match what those releases wrote, and never change. Decisions in new code use a field, or the `kind` of
 // an error. Pure.
 
-/** Agents of the previous release do not report `hasExitedCleanly`. */
-export function isLegacyCleanExit(reason: string): boolean {
-  return reason.startsWith("it ended by itself with exit code 0, and its restart policy starts it again");
-}
-
 /** The lists in which a name without an underscore, which could be an ordinary word, is known to be a name. */
 const NAME_LISTS = [
   /(?<![\w.-]|, )[\w.-]+(?:, [\w.-]+)*(?= (?:also )?(?:uses?|mounts?|cannot run|depends on|must move|goes back|is gone|has separate) |, which anti-affinity)/g,
@@ -46,23 +41,4 @@ export function hideInLegacyPhrases(text: string, reader: PhraseReader): string 
     .replaceAll(OTHER_OBJECT, hideUnknown)
     .replaceAll(/(?<=preempted by \(hidden\))\S* of priority -?\d+/g, "")
     .replace(/\(hidden\) cannot run there:.*/s, "a service of another stack needs the volume, and cannot run there");
-}
-
-// Today's release writes the following words too, because an audit entry and a node's network error have only a text.
-// Other releases read them, so they cannot change either.
-export const JOINED = "joined";
-export const REJECTED_BY_PROXY = "is left out because the proxy rejected";
-export const WAITS_FOR_RELOAD = "changes take effect with the next reload of the ingress, within a minute";
-
-/** Returns the SSH user in the audit entry of a node that was added. */
-export function joinUserOf(message: string): string | undefined {
-  return /^joined ([^@\s]+)@/.exec(message)?.[1];
-}
-
-export function namesRejectionByProxy(nodeMessage: string): boolean {
-  return nodeMessage.includes(REJECTED_BY_PROXY);
-}
-
-export function onlyWaitsForReload(nodeMessage: string): boolean {
-  return nodeMessage.split("; ").every((part) => part.endsWith(WAITS_FOR_RELOAD));
 }

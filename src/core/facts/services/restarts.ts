@@ -4,7 +4,6 @@
 import type { Task, TaskStatus } from "../../model/records.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import { type State, versionKey } from "../../model/world.ts";
-import { isLegacyCleanExit } from "./legacy-texts.ts";
 
 export const CLEAN_EXIT_MESSAGE = "it ended by itself with exit code 0";
 export const CLEAN_EXIT_RESTART_HINT = `${CLEAN_EXIT_MESSAGE}, and its restart policy starts it again: if it is to run once, write restart: on-failure, or make it a job`;
@@ -40,6 +39,5 @@ export function isKeptRunningBy(earlier: ServiceSpec, later: ServiceSpec): boole
 /** Whether an attempt of the task has ended by itself with exit code 0, and another follows or has followed. */
 export function wasRestartedAfterCleanExit(status: TaskStatus | undefined): boolean {
   if (status === undefined || status.isDone === true) return false;
-  if (status.hasExitedCleanly === true || (status.state === "complete" && status.failureCause === "exit")) return true;
-  return [status.reason, status.failureHistory?.reason ?? ""].some(isLegacyCleanExit);
+  return status.hasExitedCleanly === true || (status.state === "complete" && status.failureCause === "exit");
 }

@@ -218,6 +218,7 @@ describe("ingress changes that need a reload", () => {
     );
     expect(proxy.reloads).toBe(1);
     expect(part.reportedProblem).toContain("a.test/: changes take effect with the next reload");
+    expect(part.ingressFault).toBe("awaits_reload");
     expect(part.servicesAwaitingReload).toEqual(["web"]);
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
     expect(proxy.serversOf("b.test/")).toEqual(["10.210.1.2:8080"]);
@@ -358,6 +359,7 @@ describe("ingress failures", () => {
     expect(part.reportedProblem).toContain(
       "route sticky.test/ is left out because the proxy rejected the latest changes: [ALERT]    (1) : out of something",
     );
+    expect(part.ingressFault).toBe("rejected");
     proxy.refuses = () => "[ALERT]    (1) : out of something\n";
     const other = newController();
     await other.apply(view({ web: { routes: [route("a.test")] } }));

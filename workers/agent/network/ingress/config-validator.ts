@@ -2,7 +2,6 @@
 // left out until it changes, so the others keep working.
 
 import { DavitError } from "#core/base/errors.ts";
-import { REJECTED_BY_PROXY } from "#core/facts/services/legacy-texts.ts";
 import type { Log } from "#ports/log.ts";
 import { findConfigErrorSource } from "./config-errors.ts";
 import type { ProxyRoute } from "./config/proxy-config.ts";
@@ -99,7 +98,7 @@ export class ProxyConfigValidator {
       ? [...certificateFiles].find(([, file]) => file === source.file)?.[0]
       : pool.backends.find(({ name }) => name === source?.name)?.route;
     if (source === undefined || itemName === undefined) return this.#rejectNewItems(config, output);
-    const message = `${isCertificate ? "certificate" : "route"} ${itemName} ${REJECTED_BY_PROXY} it: ${source.reason}`;
+    const message = `${isCertificate ? "certificate" : "route"} ${itemName} is left out because the proxy rejected it: ${source.reason}`;
     this.#context.log.error("the ingress proxy rejected a route or certificate", { reason: message });
     this.#rejectionMessages.set(this.#fingerprint(config, itemName, isCertificate), message);
   }
@@ -117,7 +116,7 @@ export class ProxyConfigValidator {
     for (const [fingerprint, label] of newItems)
       this.#rejectionMessages.set(
         fingerprint,
-        `${label} ${REJECTED_BY_PROXY} the latest changes: ${output.slice(0, 300)}`,
+        `${label} is left out because the proxy rejected the latest changes: ${output.slice(0, 300)}`,
       );
     this.#context.log.error("the ingress proxy rejected the latest changes", { reason: output.slice(0, 500) });
   }

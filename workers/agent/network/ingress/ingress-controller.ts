@@ -3,11 +3,11 @@
 // problem with one route, one certificate or the host's ports is reported and blocks nothing else. HAProxy cannot add
 // backends at run time, so routes get their backends from a pool that includes spare backends.
 
+import type { IngressFault } from "#contract/base/constants.ts";
 import { deepEqual } from "#core/base/canonical.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import type { ServiceId } from "#core/base/ids.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
-import { WAITS_FOR_RELOAD } from "#core/facts/services/legacy-texts.ts";
 import { needsReload, routeKey, type TrustedProxies } from "#core/model/network/ingress.ts";
 import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
@@ -102,6 +102,8 @@ export class IngressController implements NetworkController {
   readonly #proxy: RunningProxy;
   readonly #configValidator: ProxyConfigValidator;
   #problems: readonly string[] = [];
+  /** The last entry of `#problems` that only announced a reload. */
+  #reloadNote: string | undefined;
   #startError: string | undefined;
   #servicesAwaitingReload: readonly ServiceId[] = [];
   #pool: BackendPool | undefined;
@@ -141,6 +143,11 @@ export class IngressController implements NetworkController {
   get reportedProblem(): string | undefined {
     const problems = [...this.#problems, ...this.#configValidator.messages];
     return problems.length === 0 ? undefined : problems.join("; ");
+  }
+
+  get ingressFault(): IngressFault | undefined {
+    if (this.#configValidator.messages.length > 0) return "rejected";
+    return this.#problems.length === 1 && this.#problems[0] === this.#reloadNote ? "awaits_reload" : undefined;
   }
 
   /** The reason why the last call to `apply` could not start the proxy. */
@@ -537,7 +544,8 @@ export class IngressController implements NetworkController {
       .join(", ");
     const prefix = names === "" ? "" : `${names}: `;
     if (this.#hasReloadFailed) this.#addProblem(RELOAD_FAILED);
-    this.#addProblem(`${prefix}${WAITS_FOR_RELOAD}`);
+    this.#reloadNote = `${prefix}changes take effect with the next reload of the ingress, within a minute`;
+    this.#addProblem(this.#reloadNote);
     this.#applyAgainIn(delayMs);
   }
 
