@@ -1,7 +1,8 @@
-// Defines the fields of Docker's API responses that the agent reads, and converts them to the types of the
-// ContainerEngine interface.
+// Names the responses of Docker's API that the agent reads, and converts them to the types of the ContainerEngine
+// interface.
 
 import { posix } from "node:path";
+import type * as Docker from "@docker/node-sdk";
 import { optionalField } from "#core/base/optional-field.ts";
 import { parsePort } from "#core/facts/network/ports.ts";
 import { isImageVolumeName } from "#core/model/services/mounts.ts";
@@ -14,117 +15,39 @@ import type {
   NetworkMember,
   RegistrySettings,
 } from "#ports/container-engine.ts";
+import type { Always, Json, WithNull } from "#ports/docker-json.ts";
 import { NANOS_PER_MS } from "./create-body.ts";
 import { withoutBlankedLabels } from "./image-labels.ts";
 
-export type ContainerListJson = {
-  readonly Id: string;
-  readonly Names?: readonly string[];
-  readonly ImageID: string;
-  readonly Labels?: Readonly<Record<string, string>>;
-  readonly State: string;
-  readonly Mounts?:
-    | readonly {
-        readonly Name?: string;
-        readonly Source?: string;
-        readonly Destination: string;
-        readonly RW?: boolean;
-      }[]
-    | null;
+type MountJson = Always<Docker.MountPoint, "Source" | "Destination">;
+type WithMounts = { readonly Mounts?: readonly MountJson[] | null };
+type HealthJson = Omit<Always<Docker.Health, "Status">, "Log"> & {
+  readonly Log?: readonly Always<Docker.HealthcheckResult, "ExitCode" | "Output">[] | null;
+};
+type StateFields = "Status" | "ExitCode" | "OOMKilled" | "Error" | "StartedAt" | "FinishedAt";
+type HostFields = "ServerVersion" | "OSType" | "Architecture" | "KernelVersion" | "NCPU" | "MemTotal" | "DockerRootDir";
+
+export type ContainerListJson = Omit<Always<Docker.ContainerSummary, "Id" | "ImageID" | "State">, "Mounts"> &
+  WithMounts;
+
+export type ContainerInspectJson = WithMounts &
+  Omit<Always<Docker.ContainerInspectResponse, "Id" | "Name" | "Image">, "Mounts" | "Config" | "State"> & {
+    readonly Config: WithNull<Json<Docker.ContainerConfig>, "Healthcheck" | "ExposedPorts">;
+    readonly State: Omit<Always<Docker.ContainerState, StateFields>, "Health"> & { readonly Health?: HealthJson };
+  };
+
+export type ImageJson = WithNull<Omit<Always<Docker.ImageInspect, "Id">, "Config">, "RepoTags" | "RepoDigests"> & {
+  readonly Config?: WithNull<Json<Docker.ImageConfig>, "Healthcheck" | "Volumes" | "Labels">;
 };
 
-export type ContainerInspectJson = {
-  readonly Id: string;
-  readonly Name: string;
-  readonly Created?: string;
-  readonly Image: string;
-  readonly Config: {
-    readonly Labels?: Readonly<Record<string, string>>;
-    readonly Tty?: boolean;
-    readonly Shell?: readonly string[] | null;
-    readonly Healthcheck?: {
-      readonly Test?: readonly string[] | null;
-      readonly Timeout?: number;
-      readonly Interval?: number;
-      readonly Retries?: number;
-      readonly StartPeriod?: number;
-    } | null;
-    /** Keyed by port and protocol: "8080/tcp". */
-    readonly ExposedPorts?: Readonly<Record<string, unknown>> | null;
-  };
-  readonly Mounts?: readonly { readonly Name?: string; readonly Source: string; readonly Destination: string }[] | null;
-  readonly NetworkSettings?: { readonly SandboxKey?: string };
-  readonly HostConfig?: {
-    readonly NetworkMode?: string;
-    readonly LogConfig?: { readonly Config?: Readonly<Record<string, string>> | null };
-  };
-  readonly LogPath?: string;
-  readonly State: {
-    readonly Status: string;
-    readonly Pid?: number;
-    readonly ExitCode: number;
-    readonly OOMKilled: boolean;
-    readonly Error: string;
-    readonly StartedAt: string;
-    readonly FinishedAt: string;
-    readonly Health?: {
-      readonly Status: string;
-      readonly FailingStreak?: number;
-      readonly Log?: readonly { readonly ExitCode: number; readonly Output: string }[] | null;
-    };
-  };
-};
+export type InfoJson = WithNull<Always<Docker.SystemInfo, HostFields>, "Labels" | "DriverStatus">;
 
-export type ImageJson = {
-  readonly Id: string;
-  readonly RepoTags?: readonly string[] | null;
-  readonly RepoDigests?: readonly string[] | null;
-  readonly Created?: string;
-  readonly Size?: number;
-  readonly RootFS?: { readonly Layers?: readonly string[] | null };
-  readonly Config?: {
-    readonly Healthcheck?: {
-      readonly Test?: readonly string[];
-      readonly Interval?: number;
-      readonly StartInterval?: number;
-    } | null;
-    readonly Volumes?: Readonly<Record<string, unknown>> | null;
-    readonly Labels?: Readonly<Record<string, string>> | null;
-  };
-};
-
-export type InfoJson = {
-  readonly ServerVersion: string;
-  readonly Labels?: readonly string[] | null;
-  readonly OSType: string;
-  readonly Architecture: string;
-  readonly KernelVersion: string;
-  readonly NCPU: number;
-  readonly MemTotal: number;
-  readonly DockerRootDir: string;
-  readonly DriverStatus?: readonly (readonly string[])[] | null;
-  readonly CgroupDriver?: string;
-  readonly HttpsProxy?: string;
-  readonly NoProxy?: string;
-  readonly RegistryConfig?: {
-    readonly Mirrors?: readonly string[] | null;
-    readonly IndexConfigs?: Readonly<Record<string, { readonly Secure: boolean }>> | null;
-  } | null;
-};
-
-export type NetworkJson = {
-  readonly Id: string;
-  readonly IPAM?: { readonly Config?: readonly { readonly Subnet?: string; readonly Gateway?: string }[] | null };
-  readonly Containers?: Readonly<Record<string, { readonly MacAddress?: string; readonly IPv4Address?: string }>>;
-  readonly Options?: Readonly<Record<string, string>>;
+export type NetworkJson = Omit<Always<Docker.NetworkInspect, "Id">, "IPAM"> & {
+  readonly IPAM?: WithNull<Json<Docker.IPAM>, "Config">;
 };
 
 /** A line of GET /events. */
-export type EventJson = {
-  readonly Action?: string;
-  readonly Actor?: { readonly ID?: string; readonly Attributes?: Readonly<Record<string, string>> };
-  readonly timeNano?: number;
-};
+export type EventJson = Json<Docker.EventMessage>;
 
 /** Returns undefined for an event that is not about a container. */
 export function readEvent({ Action = "", Actor, timeNano }: EventJson): EngineEvent | undefined {
