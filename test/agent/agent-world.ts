@@ -48,7 +48,6 @@ export const FACTS: Extract<AgentFrame, { type: "node" }>["node"] = {
   platform: { os: "linux", arch: "amd64" },
   kernel: "6.1.0",
   resources: { cpus: 2, memoryBytes: 1, generic: {} },
-  listening: [],
 };
 
 export function taskId(number: number): TaskId {

@@ -191,7 +191,7 @@ export class WorldModel {
       kernel: "6",
       resources: { cpus: 4, memoryBytes: 8_000_000_000, generic: {} },
       lostAtMs: [],
-      listening: ["tcp/22"],
+      listeners: [{ protocol: "tcp", port: 22 }],
       protocol: PROTOCOL_VERSION,
       watchdog: {},
     };

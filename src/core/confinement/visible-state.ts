@@ -154,5 +154,5 @@ function visibleNode({ meshEndpoint: _meshEndpoint, gateway: _gateway, ...node }
 
 function visibleNodeStatus(status: NodeStatus): NodeStatus {
   const { listeners: _listeners, networkError: _error, ingressFault: _fault, meshCheck: _meshCheck, ...rest } = status;
-  return { ...rest, listening: [], reachedGateways: [] };
+  return { ...rest, reachedGateways: [] };
 }

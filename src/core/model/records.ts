@@ -588,12 +588,7 @@ export type NodeStatus = {
    * lower for ten minutes.
    */
   readonly lostAtMs: readonly WallMs[];
-  /** Ports that programs outside davit listen on, such as "tcp/22". The planner avoids them. */
-  readonly listening: readonly string[];
-  /**
-   * All listening sockets outside davit, including those on loopback. A published port must not conflict with them.
-   * Older agents do not report this.
-   */
+  /** All listening sockets outside davit, including those on loopback. A published port must not conflict with them. */
   readonly listeners?: readonly Listener[];
   /** Where the host has mounted network file systems. */
   readonly networkMounts?: readonly string[];

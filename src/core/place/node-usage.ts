@@ -151,21 +151,13 @@ function* portClaimsOn(state: State, usage: NodeUsage, serviceId: ServiceId): It
     for (const port of ports) yield { ...port, owner: `${name}, on every node` };
   for (const allocation of usage.ports)
     yield { ...allocation.port, owner: describePortOwner(state, allocation.serviceId, serviceId) };
-  for (const port of listeningPorts(usage.status)) yield { ...port, owner: "something outside davit" };
+  for (const listener of usage.status?.listeners ?? [])
+    yield { ...bindingOf(listener), owner: "something outside davit" };
 }
 
 function describePortOwner({ service }: State, ownerId: ServiceId, requester: ServiceId): string {
   if (ownerId === requester) return "another task of the service";
   return service.get(ownerId)?.name ?? "a task that is stopping";
-}
-
-function listeningPorts(status: NodeStatus | undefined): readonly HostPortBinding[] {
-  if (status?.listeners !== undefined) return status.listeners.map(bindingOf);
-  // Older agents report only the protocol and the port, as "tcp/22".
-  return (status?.listening ?? []).map((text) => {
-    const [protocol, port] = text.split("/");
-    return { protocol: protocol === "udp" ? "udp" : "tcp", published: Number(port) };
-  });
 }
 
 /** Converts a listening socket to the port binding that it occupies. */

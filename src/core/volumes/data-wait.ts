@@ -24,8 +24,6 @@ export type DataWaitInput = {
   readonly supersededOn: string | undefined;
   /** The peers that have just answered that they know of no newer data. */
   readonly answeredIds: ReadonlySet<NodeId>;
-  /** The connected peers whose agents are too old to answer. */
-  readonly oldAgentIds: ReadonlySet<NodeId>;
   /** Whether a coordinator is connected to this node or to a peer. It knows more than the peers do. */
   readonly hasCoordinator: boolean;
   readonly waitedMs: number;
@@ -43,10 +41,10 @@ export function mayHaveNewerCopy({ nodeIds, hasBackup }: OtherCopies = UNKNOWN_C
 
 /** For data that may have a newer copy: returns what its tasks wait for, or undefined if they may start. */
 export function dataWaitOf(input: DataWaitInput): DataWait | undefined {
-  const { otherCopies = UNKNOWN_COPIES, site, otherNodes, supersededOn, answeredIds, oldAgentIds } = input;
+  const { otherCopies = UNKNOWN_COPIES, site, otherNodes, supersededOn, answeredIds } = input;
   if (supersededOn !== undefined) return { kind: "superseded", node: supersededOn };
   const silent = (otherNodes ?? []).filter(({ nodeId }) => !answeredIds.has(nodeId));
-  const successor = silent.find(({ nodeId }) => nodeId === otherCopies.autoPromoteNodeId && !oldAgentIds.has(nodeId));
+  const successor = silent.find(({ nodeId }) => nodeId === otherCopies.autoPromoteNodeId);
   if (successor !== undefined) return { kind: "auto_promote", node: successor.name };
   const waitFor = (nodes: typeof silent, limitMs: number): DataWait | undefined =>
     input.waitedMs < limitMs ? { kind: "limited", nodes: nodes.map(({ name }) => name), limitMs } : undefined;

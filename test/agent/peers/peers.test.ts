@@ -204,7 +204,7 @@ describe("questions about newer data", () => {
   test("an older agent is not asked, because it would close the stream", async () => {
     await world.begin();
     const stream = await world.authenticatedStream();
-    expect(world.peers.askAboutData([data])).toEqual([PEER]);
+    world.peers.askAboutData([data]);
     expect(stream.peer?.sent.map(({ type }) => type)).not.toContain("dataQuestion");
   });
 

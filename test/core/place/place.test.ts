@@ -243,7 +243,7 @@ describe("host ports and other listeners on the host", () => {
     const status = world.state.nodeStatus.get(id);
     if (status === undefined) expect.fail("it has a status");
     const listener = { protocol: "tcp", port: 5432, ...(address === undefined ? {} : { address }) } as const;
-    world.state.nodeStatus.set(id, { ...status, listening: ["tcp/5432"], listeners: [listener] });
+    world.state.nodeStatus.set(id, { ...status, listeners: [listener] });
     return world;
   };
   const taken = "1 node has port 5432/tcp taken by something outside davit";

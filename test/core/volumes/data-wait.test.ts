@@ -15,11 +15,6 @@ test.each<[string, Partial<DataWaitInput>, DataWait | undefined]>([
   ["assignments of 0.3.0 wait for every peer", { otherCopies: undefined }, limited(60_000, "n2")],
   ["assignments of 0.3.0 start once the peers have answered", { otherCopies: undefined, answeredIds }, undefined],
   [
-    "auto_promote waits only a minute for an agent that is too old to answer",
-    { otherCopies: autoPromote, oldAgentIds: answeredIds },
-    limited(60_000, "n2"),
-  ],
-  [
     "a running coordinator is awaited although the peers have answered",
     { answeredIds, hasCoordinator: true },
     limited(60_000),
@@ -43,7 +38,6 @@ test.each<[string, Partial<DataWaitInput>, DataWait | undefined]>([
     otherNodes: [peer],
     supersededOn: undefined,
     answeredIds: new Set(),
-    oldAgentIds: new Set(),
     hasCoordinator: false,
     waitedMs: 0,
     ...input,

@@ -158,7 +158,7 @@ class Agent {
         platform: { os: "linux", arch: "x86_64" },
         kernel: "6.1.0",
         resources: { cpus: 16, memoryBytes: 64_000_000_000, generic: {} },
-        listening: ["tcp/22"],
+        listeners: [{ protocol: "tcp", port: 22 }],
       },
       tasks: [...this.#statuses.values()],
     });

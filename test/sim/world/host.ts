@@ -196,7 +196,7 @@ export class Host implements NetworkMachine {
       platform: { os: "linux", arch: "x86_64" },
       kernel: "6.1.0",
       resources: this.plan.resources,
-      listening: ["tcp/22"],
+      listeners: [{ protocol: "tcp", port: 22 }],
       protocol: this.plan.protocol,
     };
   }

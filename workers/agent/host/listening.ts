@@ -124,22 +124,6 @@ function readTableHead(path: string): string {
 }
 
 /**
- * Returns the sorted listening ports in the planner's format, which has the protocol first ("tcp/22"). Omits
- * loopback-only ports. Also omits `davitPorts`: the host ports of davit's own containers, written with the protocol
- * last ("8080/tcp").
- */
-export function listeningPorts(
-  davitPorts: ReadonlySet<string>,
-  sockets: readonly ListeningSocket[],
-): readonly string[] {
-  const ports = new Set(sockets.filter((listener) => !isLoopback(listener.address)).map((listener) => listener.port));
-  return [...ports]
-    .filter((port) => !davitPorts.has(port))
-    .map((port) => port.split("/").toReversed().join("/"))
-    .toSorted();
-}
-
-/**
  * Lists all sockets that listen for IPv4, with their processes. Omits the ports in `davitPorts` ("8080/tcp"). The process
  * of each socket is looked up once and cached.
  */

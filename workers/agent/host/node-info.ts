@@ -8,7 +8,7 @@ import type { Welcome } from "#core/protocol/frames.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { ContainerEngine, EngineInfo } from "#ports/container-engine.ts";
 import { EngineError } from "#ports/container-engine.ts";
-import { ListenerReader, listeningPorts, readListeners } from "./listening.ts";
+import { ListenerReader, readListeners } from "./listening.ts";
 import { readNetworkMounts } from "./network-mounts.ts";
 
 /**
@@ -66,8 +66,6 @@ export class NodeInfoReader {
   async read(): Promise<Welcome["node"]> {
     if (this.#info === undefined && (await this.#isEngineResponsive())) await this.refresh();
     const info = this.#info;
-    const davitPorts = this.#getDavitPorts();
-    const sockets = readListeners();
     const addresses = Object.values(networkInterfaces()).flatMap((entries = []) => entries);
     return {
       ...this.#staticInfo,
@@ -76,8 +74,7 @@ export class NodeInfoReader {
       platform: { os: info?.os ?? process.platform, arch: platformArch(info?.arch ?? process.arch) },
       kernel: info?.kernel ?? "",
       resources: { cpus: info?.cpus ?? 0, memoryBytes: info?.memoryBytes ?? 0, generic: {} },
-      listening: listeningPorts(davitPorts, sockets),
-      listeners: this.#listeners.read(davitPorts, sockets),
+      listeners: this.#listeners.read(this.#getDavitPorts(), readListeners()),
       networkMounts: readNetworkMounts(),
       ...(addresses.some(({ address }) => isPublicAddress(address)) && { hasPublicAddress: true }),
     };

@@ -34,8 +34,8 @@ export type DataConfirmationContext = {
   /** When a coordinator last confirmed the assignments. */
   readonly confirmedBootMs: () => number;
   readonly hasCoordinator: () => boolean;
-  /** Asks the connected peers. Returns those whose agents are too old to answer. */
-  readonly askPeers: (volumes: readonly DataVersion[]) => readonly NodeId[];
+  /** Asks the connected peers. */
+  readonly askPeers: (volumes: readonly DataVersion[]) => void;
   /** Called when a wait may have changed. */
   readonly onChange: () => void;
 };
@@ -51,7 +51,6 @@ export class DataConfirmation {
   readonly #acceptedKeys = new Set<string>();
   /** The name of the peer that knows of newer data, by the key of the old data. */
   readonly #superseded: Map<string, string>;
-  #oldAgentIds: ReadonlySet<NodeId> = new Set();
   #timer: Timer | undefined;
   #saving = Promise.resolve();
 
@@ -68,7 +67,7 @@ export class DataConfirmation {
     for (const task of tasks()) if (this.#unconfirmedDataOf(task).length > 0 && isRunning(task)) this.#accept(task);
     const volumes = [...this.#unconfirmedData().values()];
     if (this.#timer !== undefined || volumes.length === 0) return;
-    this.#oldAgentIds = new Set(askPeers(volumes.slice(0, MAX_PEER_VOLUMES)));
+    askPeers(volumes.slice(0, MAX_PEER_VOLUMES));
     this.#timer = clock.after(ASK_INTERVAL_MS, () => {
       this.#timer = undefined;
       this.update();
@@ -196,7 +195,6 @@ export class DataConfirmation {
       otherNodes: nodes()?.filter(({ nodeId }) => nodeId !== ownId),
       supersededOn: this.#superseded.get(keyOf(data)),
       answeredIds: new Set(answers.map(([id]) => id)),
-      oldAgentIds: this.#oldAgentIds,
       hasCoordinator: hasCoordinator() || answers.some(([, answer]) => answer.hasCoordinator),
       waitedMs: nowMs - this.#startedBootMs,
     });

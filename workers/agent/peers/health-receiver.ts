@@ -91,9 +91,8 @@ export class HealthReceiver {
     for (const [id, stream] of this.#activeStreams) stream.requestHeartbeats(peers.has(id));
   }
 
-  /** Returns the peers that are too old for the question. */
-  askAboutData(volumes: readonly DataVersion[]): readonly NodeId[] {
-    return [...this.#activeStreams].flatMap(([id, stream]) => (stream.askAboutData(volumes) ? [] : [id]));
+  askAboutData(volumes: readonly DataVersion[]): void {
+    for (const stream of this.#activeStreams.values()) stream.askAboutData(volumes);
   }
 
   /** Returns the node that a peer says it watches. */
@@ -173,10 +172,9 @@ class IncomingStream {
     this.#stream.send({ type: "watch", isOn });
   }
 
-  /** Returns false for an older agent, which cannot be asked. */
-  askAboutData(volumes: readonly DataVersion[]): boolean {
+  /** Does nothing for an outdated agent, which would close the stream. */
+  askAboutData(volumes: readonly DataVersion[]): void {
     if (this.#answersAboutData) this.#stream.send({ type: "dataQuestion", volumes });
-    return this.#answersAboutData;
   }
 
   close(reason: string): void {

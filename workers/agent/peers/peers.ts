@@ -142,9 +142,9 @@ export class Peers {
     this.routesChanged();
   }
 
-  /** Asks the connected peers whether they know of newer data. Returns those whose agents are too old to answer. */
-  askAboutData(volumes: readonly DataVersion[]): readonly NodeId[] {
-    return this.#receiver.askAboutData(volumes);
+  /** Asks the connected peers whether they know of newer data. */
+  askAboutData(volumes: readonly DataVersion[]): void {
+    this.#receiver.askAboutData(volumes);
   }
 
   /** Whether each peer with an endpoint that is not "out" has reported at least once. */

@@ -75,7 +75,7 @@ function awaitsReplacement(state: State, service: Service, task: Task): boolean 
   );
 }
 
-/** An old stored status may have no history. Its failures count as having happened at its last start. */
+/** A status that a restore has adopted has no history. Its failures count as having happened at its last start. */
 function failureTimesOf(status: TaskStatus | undefined): readonly number[] {
   if (status?.failureHistory !== undefined) return status.failureHistory.atMs;
   if (status?.state !== "running" || failedAttempts(status) === 0) return [];
