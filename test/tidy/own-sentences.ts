@@ -13,7 +13,6 @@ export const SENTENCE_READERS: readonly string[] = [
   "src/core/confinement/hidden-texts.ts",
   "src/dashboard/page/pages/tasks.tsx",
   "src/docker-api/api.ts",
-  "workers/agent/plan/reasons.ts",
   // These read a marker that davit writes only for them.
   "src/cli/commands/swarm/import.ts",
   "src/cli/commands/kubernetes/export-files.ts",

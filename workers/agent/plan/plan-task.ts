@@ -52,7 +52,7 @@ import { probeOf, evaluateHealth, withCheckResult } from "./readiness/health.ts"
 import { watchFailingStart } from "./readiness/hung-start.ts";
 import { planReadiness } from "./readiness/plan-readiness.ts";
 import { planRouteRequest } from "./readiness/route-answer.ts";
-import { downloadReasonChange } from "./reasons.ts";
+import { beginPreparing } from "./reasons.ts";
 import { planResize } from "./resize.ts";
 import { mayStartNow } from "./start-order.ts";
 import {
@@ -414,7 +414,7 @@ function planPrepared(
   // too, or the inspections would repeat forever.
   const clampedRun = run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;
   const download = input.downloads.get(assignment.container.image);
-  const preparing = advanceRun(clampedRun, "preparing", input.nowMs, downloadReasonChange(run.status, download));
+  const preparing = beginPreparing(clampedRun, download, input.nowMs);
   const preparation = planPrepare(input, assignment, preparing);
   switch (preparation.kind) {
     case "rejected": {

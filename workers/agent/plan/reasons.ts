@@ -2,10 +2,10 @@
 
 import { formatBytes } from "#core/base/format-bytes.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import type { TaskStatus } from "#core/model/records.ts";
 import { isProgram } from "#core/model/services/program.ts";
 import type { DownloadProgress } from "#ports/container-engine.ts";
-import type { DescribePortOwner, ObservedContainer } from "./base/types.ts";
+import { advanceRun } from "./base/transitions.ts";
+import type { DescribePortOwner, ObservedContainer, TaskRun } from "./base/types.ts";
 
 const SIGNAL_NAMES: Readonly<Record<number, string>> = {
   1: "SIGHUP",
@@ -101,18 +101,12 @@ export function takenPort(message: string, assignment: TaskAssignment): string |
     : undefined;
 }
 
-const DOWNLOAD_REASON = "downloading the image: ";
-
-/**
- * Returns the change of a task's reason that shows a slow download, or removes it after its end. A later attempt keeps
- * the reason why the previous one ended.
- */
-export function downloadReasonChange(
-  { attempt, reason }: TaskStatus,
-  download: DownloadProgress | undefined,
-): Partial<TaskStatus> {
-  if (attempt > 1) return {};
-  if (download === undefined) return reason.startsWith(DOWNLOAD_REASON) ? { reason: "" } : {};
+/** Shows a slow download in a task's reason until its end. A later attempt keeps the reason why the previous one ended. */
+export function beginPreparing(run: TaskRun, download: DownloadProgress | undefined, nowMs: number): TaskRun {
+  const { showsDownload, ...rest } = run;
+  if (run.status.attempt > 1 || download === undefined)
+    return showsDownload ? advanceRun(rest, "preparing", nowMs, { reason: "" }) : advanceRun(run, "preparing", nowMs);
   const total = download.totalBytes === undefined ? "so far" : `of ${formatBytes(download.totalBytes)}`;
-  return { reason: `${DOWNLOAD_REASON}${formatBytes(download.receivedBytes)} ${total}` };
+  const reason = `downloading the image: ${formatBytes(download.receivedBytes)} ${total}`;
+  return advanceRun(showsDownload ? run : { ...run, showsDownload: true }, "preparing", nowMs, { reason });
 }

@@ -46,6 +46,8 @@ export type TaskRun = {
   readonly retryAtMs?: number;
   /** When the agent last found the `dataObstacle` of the status. */
   readonly dataLookAtMs?: number;
+  /** The status's reason is the progress of the image's download. */
+  readonly showsDownload?: true;
   /** The post_start hooks have completed. */
   readonly postStarted?: true;
   /**
