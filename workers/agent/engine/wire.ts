@@ -189,7 +189,7 @@ function readTime(text: string): number | undefined {
  * Returns the log's path only for Docker's json-file driver, whose file is named `ID-json.log`. Omits the path if the
  * `compress` option is on, because the rotated files then have another format.
  */
-function jsonLogPathOf({ LogPath = "", HostConfig }: ContainerInspectJson): Pick<EngineContainer, "logPath"> {
+function jsonLogPathOf({ LogPath, HostConfig }: ContainerInspectJson): Pick<EngineContainer, "logPath"> {
   const isCompressed = (HostConfig?.LogConfig?.Config?.["compress"] ?? "false") !== "false";
-  return LogPath.endsWith("-json.log") && !isCompressed ? { logPath: LogPath } : {};
+  return LogPath?.endsWith("-json.log") === true && !isCompressed ? { logPath: LogPath } : {};
 }
