@@ -4,15 +4,20 @@
 
 import { DavitError } from "../base/errors.ts";
 import { ArchiveTree } from "./archive-tree.ts";
+import {
+  BLOCK_BYTES,
+  isZeroBlock,
+  MAX_METADATA_BYTES,
+  parseHeader,
+  parseNumber,
+  parsePax,
+  parseText,
+  type PaxRecords,
+  type TarEntry,
+} from "./tar-header.ts";
 
-const BLOCK_BYTES = 512;
 /** The unit in which common file systems allocate space. */
 const DISK_BLOCK_BYTES = 4_096;
-/**
- * The maximum size of a metadata entry (long names, ACLs, extended attributes), which is read into memory. Real entries
- * are a few kilobytes.
- */
-const MAX_METADATA_BYTES = 16 * 1024 * 1024;
 /**
  * The entry types that describe the next entry or the archive: pax headers, long names, long link targets and the
  * label.
@@ -99,18 +104,14 @@ export async function* validateTarStream(
 type TarParser<Result> = Generator<{ readonly bytes: number; readonly needsData: boolean }, Result, Buffer>;
 const NEXT_BLOCK = { bytes: BLOCK_BYTES, needsData: true };
 
-/** The values that metadata entries override for the next entry. */
-type Overrides = { readonly path?: string; readonly linkTarget?: string; readonly size?: number };
-
-type EntryCheck = (path: string, header: Buffer, overrides: Overrides) => void;
+type EntryCheck = (entry: TarEntry) => void;
 
 function createPathCheck(action: string): EntryCheck {
   const tree = new ArchiveTree();
-  return (path, header, { linkTarget = parseText(header.subarray(157, 257)) }) => {
-    const type = typeOf(header);
+  return ({ type, name: path, target }) => {
     const problem =
       type === "1"
-        ? tree.addHardLink(segmentsOf(path), segmentsOf(linkTarget))
+        ? tree.addHardLink(segmentsOf(path), segmentsOf(target))
         : tree.add(segmentsOf(path), isFolderEntry(type, path) ? "folder" : "file");
     if (problem !== undefined)
       throw new DavitError("invalid_input", `${action}: tar could not unpack ${JSON.stringify(path)}: ${problem}`, {
@@ -121,10 +122,6 @@ function createPathCheck(action: string): EntryCheck {
 
 function isFolderEntry(type: string, path: string): boolean {
   return type === "5" || type === "D" || path.endsWith("/");
-}
-
-function typeOf(header: Buffer): string {
-  return header.toString("latin1", 156, 157);
 }
 
 function segmentsOf(path: string): readonly string[] {
@@ -141,30 +138,29 @@ function* readEntries(
    * common folder.
    */
   const folders = new Set<string>();
-  let overrides: Overrides = {};
+  let overrides: PaxRecords = new Map();
   let header = yield NEXT_BLOCK;
   if (!isZeroBlock(header) && !hasValidChecksum(header)) throw notTarError(action, header);
   for (; !isZeroBlock(header); header = yield NEXT_BLOCK) {
-    const type = typeOf(header);
-    const isMetadata = METADATA_TYPES.includes(type);
-    const size = (isMetadata ? undefined : overrides.size) ?? parseNumber(header.subarray(124, 136));
+    const isMetadata = METADATA_TYPES.includes(header.toString("latin1", 156, 157));
+    const entry = parseHeader(header, isMetadata ? new Map() : overrides, "utf8");
+    const { type, name: path, sizeBytes: size } = entry;
     if (!hasValidChecksum(header) || !Number.isSafeInteger(size) || size < 0) throw corruptArchiveError(action);
     const bytes = Math.ceil(size / BLOCK_BYTES) * BLOCK_BYTES;
     if (isMetadata) {
       if (bytes > MAX_METADATA_BYTES) throw corruptArchiveError(action);
       const data = yield { bytes, needsData: true };
-      overrides = { ...overrides, ...parseOverrides(type, data.subarray(0, size)) };
+      overrides = new Map([...overrides, ...parseOverrides(type, data.subarray(0, size))]);
       continue;
     }
-    const path = overrides.path ?? parsePath(header);
     if (path.split("/").includes("..")) throw parentFolderError(action, path);
-    checkEntry(path, header, overrides);
+    checkEntry(entry);
     const isFolder = isFolderEntry(type, path);
     if (!isFolder) files++;
     diskBytes += isFolder ? DISK_BLOCK_BYTES : Math.ceil(size / DISK_BLOCK_BYTES) * DISK_BLOCK_BYTES;
     const [first = "", ...rest] = segmentsOf(path);
     if (folders.size < 2) folders.add(isFolder || rest.length > 0 ? first : "");
-    overrides = {};
+    overrides = new Map();
     let hasMoreSparseBlocks = type === "S" && header[SPARSE_FLAG_OFFSET.inHeader] !== 0;
     while (hasMoreSparseBlocks) hasMoreSparseBlocks = (yield NEXT_BLOCK)[SPARSE_FLAG_OFFSET.inMap] !== 0;
     // Hard links and folders have no data, whatever size their header states.
@@ -184,44 +180,11 @@ function hasAnotherArchive(afterEnd: Buffer): boolean {
   return false;
 }
 
-function parseOverrides(type: string, data: Buffer): Overrides {
-  if (type === "L") return { path: parseText(data) };
-  if (type === "K") return { linkTarget: parseText(data) };
-  if (type !== "x" && type !== "X") return {};
-  // Each record has the form "LENGTH key=value\n".
-  const records = new Map<string, string>();
-  for (let offset = 0; offset < data.length;) {
-    const length = Number.parseInt(data.toString("latin1", offset, offset + 20), 10);
-    if (!(length > 0)) break;
-    const [, key = "", value = ""] = /^\d+ ([^=]*)=(.*)\n$/s.exec(data.toString("utf8", offset, offset + length)) ?? [];
-    records.set(key, value);
-    offset += length;
-  }
-  const path = records.get("GNU.sparse.name") ?? records.get("path");
-  const size = records.get("size");
-  const linkTarget = records.get("linkpath");
-  return {
-    ...(path === undefined ? {} : { path }),
-    ...(linkTarget === undefined ? {} : { linkTarget }),
-    ...(size === undefined ? {} : { size: Number(size) }),
-  };
-}
-
-function parsePath(header: Buffer): string {
-  const name = parseText(header.subarray(0, 100));
-  const hasPrefix = header.toString("latin1", 257, 263) === "ustar\0";
-  return hasPrefix ? `${parseText(header.subarray(345, 500))}/${name}` : name;
-}
-
-function parseText(field: Buffer): string {
-  const end = field.indexOf(0);
-  return field.toString("utf8", 0, end === -1 ? field.length : end);
-}
-
-/** Parses octal digits, or a binary number for sizes of 8 GiB and more. */
-export function parseNumber(field: Buffer): number {
-  if (field[0] === 0x80) return field.subarray(1).reduce((sum, byte) => sum * 256 + byte, 0);
-  return Number(`0o0${parseText(field).trim()}`);
+/** Returns the values that a metadata entry overrides for the next entry. */
+function parseOverrides(type: string, data: Buffer): PaxRecords {
+  if (type === "L" || type === "K") return new Map([[type === "L" ? "path" : "linkpath", parseText(data, "utf8")]]);
+  if (type !== "x" && type !== "X") return new Map();
+  return new Map([...parsePax(data, "utf8")].filter(([key]) => ["path", "linkpath", "size"].includes(key)));
 }
 
 /** The checksum treats its own field as spaces. Some old programs sum the bytes as signed numbers. */
@@ -233,10 +196,6 @@ function hasValidChecksum(header: Buffer): boolean {
     signed += byte > 127 ? byte - 256 : byte;
   }
   return [unsigned, signed].includes(parseNumber(header.subarray(148, 156)));
-}
-
-function isZeroBlock(block: Buffer): boolean {
-  return block.every((byte) => byte === 0);
 }
 
 function notTarError(action: string, start: Buffer): DavitError {

@@ -8,10 +8,11 @@ import { isWithin } from "#core/facts/volumes/host-folders.ts";
 import { plainPath } from "#core/facts/volumes/local-data.ts";
 import { SNAPSHOT_FOLDER, UNFINISHED_SNAPSHOT_FOLDER } from "#core/model/functions/function-files.ts";
 import type { SnapshotFilesRequest, SnapshotFilesResult } from "#core/protocol/backup-calls.ts";
+import type { TarEntry } from "#core/volumes/tar-header.ts";
 import { toBytes } from "../../copy/container-files.ts";
 import { type Attributes, BLOCK_BYTES, headers, paddingFor, TYPE } from "../../copy/tar-headers.ts";
 import { databaseOf } from "../moment/sqlite-copies.ts";
-import { DumpedArchive, type DumpedEntry, type WriteBytes } from "./dumped-archive.ts";
+import { DumpedArchive, type WriteBytes } from "./dumped-archive.ts";
 import { type Restic, resticError, type ResticHost } from "./restic.ts";
 import { findNodes, type SnapshotNode } from "./snapshot-nodes.ts";
 
@@ -68,8 +69,8 @@ async function writeFolder(
   const { name, output } = reader;
   const copies = copiesFolder === undefined ? new Set() : await filesBelow(reader, copiesFolder.path);
   const hidden = isRoot ? [SNAPSHOT_FOLDER, UNFINISHED_SNAPSHOT_FOLDER] : [];
-  const databases = new Map<string, DumpedEntry>();
-  const keep = async (path: string, entry: DumpedEntry, attributes: Attributes = entry): Promise<WriteBytes> => {
+  const databases = new Map<string, TarEntry>();
+  const keep = async (path: string, entry: TarEntry, attributes: Attributes = entry): Promise<WriteBytes> => {
     const { type, sizeBytes, target } = entry;
     const entryName = `${name}/${path}${type === TYPE.folder ? "/" : ""}`;
     await output(Buffer.concat([...headers(type, entryName, attributes, sizeBytes, target)]));
@@ -96,7 +97,7 @@ async function filesBelow({ restic, snapshot }: Reader, folder: string): Promise
 async function dumpFolder(
   reader: Reader,
   folder: string,
-  onEntry: (path: string, entry: DumpedEntry) => Promise<WriteBytes | undefined>,
+  onEntry: (path: string, entry: TarEntry) => Promise<WriteBytes | undefined>,
 ): Promise<void> {
   const prefix = `${toBytes(folder)}/`;
   const archive = new DumpedArchive((entry) => {
