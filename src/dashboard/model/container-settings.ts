@@ -11,6 +11,7 @@ import type {
 import { FILES_FOLDER } from "#core/model/functions/function-files.ts";
 import { BUNDLE_FOLDER, FUNCTION_IMAGE, RUNTIME_VARIABLES } from "#core/model/functions/function.ts";
 import { shortReference } from "#core/model/services/image.ts";
+import { RUNTIME_KEYS } from "#core/model/services/runtime-keys.ts";
 import {
   describeConverted,
   formatComposeDuration,
@@ -38,28 +39,10 @@ const blockIoSettings = describeFields<BlockIoLimits>({
 });
 
 const runtimeSettings = describeFields<RuntimeOptions>({
-  capAdd: "cap_add",
-  capDrop: "cap_drop",
-  privileged: "privileged",
-  securityOpt: "security_opt",
-  sysctls: "sysctls",
+  ...RUNTIME_KEYS,
   ulimits: (limits) => limits.flatMap(({ name, ...limit }) => settingsAt(`ulimits.${name}`, limit)),
   shmSizeBytes: describeConverted("shm_size", formatComposeSize),
   devices: describeItems("devices", ({ source, target, permissions }) => `${source}:${target}:${permissions}`),
-  extraHosts: "extra_hosts",
-  dns: "dns",
-  dnsSearch: "dns_search",
-  dnsOptions: "dns_opt",
-  pidMode: "pid",
-  ipcMode: "ipc",
-  utsMode: "uts",
-  usernsMode: "userns_mode",
-  cgroupNamespace: "cgroup",
-  cgroupParent: "cgroup_parent",
-  oomScoreAdj: "oom_score_adj",
-  oomKillDisable: "oom_kill_disable",
-  annotations: "annotations",
-  deviceCgroupRules: "device_cgroup_rules",
   deviceRequests: describeItems(
     "deploy.resources.reservations.devices",
     ({ driver, count, ids, capabilities, options }) => ({
@@ -70,17 +53,12 @@ const runtimeSettings = describeFields<RuntimeOptions>({
       options: Object.keys(options).length === 0 ? undefined : options,
     }),
   ),
-  runtimeName: "runtime",
-  storageOptions: "storage_opt",
   blkio: blockIoSettings,
-  cpuShares: "cpu_shares",
   cpuPeriodUs: describeConverted("cpu_period", microseconds),
   cpuQuotaUs: describeConverted("cpu_quota", microseconds),
   cpuRealtimePeriodUs: describeConverted("cpu_rt_period", microseconds),
   cpuRealtimeRuntimeUs: describeConverted("cpu_rt_runtime", microseconds),
-  cpuset: "cpuset",
   memorySwapBytes: describeConverted("memswap_limit", formatComposeSize),
-  memorySwappiness: "mem_swappiness",
 });
 
 export const containerSettings = describeFields<ContainerSpec>({

@@ -9,6 +9,7 @@ import {
   isVariableName,
   PROGRAM_ULIMITS,
 } from "../../model/services/program.ts";
+import { RUNTIME_KEYS } from "../../model/services/runtime-keys.ts";
 import type {
   ContainerSpec,
   Mount,
@@ -49,42 +50,16 @@ const CONTAINER_KEYS: Readonly<Record<keyof ContainerSpec, string | undefined>> 
   readOnly: "read_only",
 };
 
-const RUNTIME_KEYS: Readonly<Record<keyof RuntimeOptions, string | undefined>> = {
-  privileged: SUPPORTED,
-  sysctls: SUPPORTED,
-  ulimits: SUPPORTED,
-  extraHosts: SUPPORTED,
-  dns: SUPPORTED,
-  dnsSearch: SUPPORTED,
-  dnsOptions: SUPPORTED,
-  capAdd: "cap_add",
-  capDrop: "cap_drop",
-  securityOpt: "security_opt",
-  shmSizeBytes: "shm_size",
-  devices: "devices",
-  pidMode: "pid",
-  ipcMode: "ipc",
-  utsMode: "uts",
-  usernsMode: "userns_mode",
-  cgroupNamespace: "cgroup",
-  cgroupParent: "cgroup_parent",
-  oomScoreAdj: "oom_score_adj",
-  oomKillDisable: "oom_kill_disable",
-  annotations: "annotations",
-  deviceCgroupRules: "device_cgroup_rules",
-  deviceRequests: "gpus",
-  runtimeName: "runtime",
-  storageOptions: "storage_opt",
-  blkio: "blkio_config",
-  cpuShares: "cpu_shares",
-  cpuPeriodUs: "cpu_period",
-  cpuQuotaUs: "cpu_quota",
-  cpuRealtimePeriodUs: "cpu_rt_period",
-  cpuRealtimeRuntimeUs: "cpu_rt_runtime",
-  cpuset: "cpuset",
-  memorySwapBytes: "memswap_limit",
-  memorySwappiness: "mem_swappiness",
-};
+/** A program cannot have any other runtime option. */
+const SUPPORTED_OPTIONS: readonly (keyof RuntimeOptions)[] = [
+  "privileged",
+  "sysctls",
+  "ulimits",
+  "extraHosts",
+  "dns",
+  "dnsSearch",
+  "dnsOptions",
+];
 
 /**
  * Paths that a program may not mount over. systemd either mounts them itself, or may load libraries from them while it
@@ -158,16 +133,20 @@ function settingProblems(container: ContainerSpec): readonly string[] {
   const { sysctls = {}, ulimits = [] } = container.runtime;
   const keys = [
     ...refusedKeys(container, CONTAINER_KEYS),
-    ...refusedKeys(container.runtime, RUNTIME_KEYS),
+    ...refusedKeys(container.runtime, RUNTIME_KEYS, SUPPORTED_OPTIONS),
     ...Object.keys(sysctls).flatMap((name) => (name.startsWith("net.") ? [] : `the sysctl ${name}`)),
     ...ulimits.flatMap(({ name }) => (PROGRAM_ULIMITS.has(name) ? [] : `the ulimit ${name}`)),
   ];
   return keys.map((key) => `cannot have ${key}, which is a setting of containers: remove it, or use an image`);
 }
 
-function refusedKeys(settings: object, keys: Readonly<Record<string, string | undefined>>): readonly string[] {
+function refusedKeys(
+  settings: object,
+  keys: Readonly<Record<string, string | undefined>>,
+  supported: readonly string[] = [],
+): readonly string[] {
   return Object.entries(settings).flatMap(([field, value]) =>
-    value === undefined || value === false ? [] : (keys[field] ?? []),
+    value === undefined || value === false || supported.includes(field) ? [] : (keys[field] ?? []),
   );
 }
 
