@@ -7,6 +7,7 @@ import { readDiskFile } from "#compose-disk/read-file.ts";
 import { textOfFile } from "#compose/tree/disk.ts";
 import type { BundleMessage } from "#compose/x-davit/function-files.ts";
 import type { Bundle } from "#compose/x-davit/function.ts";
+import { describeSize } from "#core/base/sizes.ts";
 import {
   BUNDLE_FOLDER,
   BUNDLE_MAIN,
@@ -152,7 +153,7 @@ function findObstacle(
     return `${name} needs the native addon ${basename(nativeAddon)}, which works only in a package that comes along as files`;
   const bytes = [...files.values()].reduce((sum, { length }) => sum + length, 0);
   if (bytes <= MAX_BUNDLE_BYTES) return undefined;
-  const sizes = `has ${formatMib(bytes)} including its imports, and the maximum is ${formatMib(MAX_BUNDLE_BYTES)}`;
+  const sizes = `has ${describeSize(bytes)} including its imports, and the maximum is ${describeSize(MAX_BUNDLE_BYTES)}`;
   return `${name} ${sizes}: import less, or deploy a container image instead`;
 }
 
@@ -268,8 +269,4 @@ function toBundleMessage({ message: text, position }: BuildMessage | ResolveMess
     );
   if (position === null) return { message };
   return { at: { file: relative(cwd, resolve(position.file)), line: position.line, column: position.column }, message };
-}
-
-function formatMib(bytes: number): string {
-  return `${Math.ceil((bytes / 1_048_576) * 10) / 10} MiB`;
 }

@@ -71,6 +71,6 @@ async function join(chunks: Chunks): Promise<Buffer> {
   return Buffer.concat(await Array.fromAsync(chunks));
 }
 
-function sha256(bytes: Uint8Array): string {
+export function sha256(bytes: Uint8Array): string {
   return createHash("sha256").update(bytes).digest("hex");
 }

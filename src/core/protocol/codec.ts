@@ -1,6 +1,7 @@
 // Encodes and decodes control frames as newline-delimited JSON, with a limit on the line length. Pure except for its
 // own buffer and caches.
 
+import { concatBytes } from "../base/bytes.ts";
 import { DavitError } from "../base/errors.ts";
 import type { Routes } from "../model/network/routes.ts";
 import { type Frame, MAX_FRAME_BYTES, type RoutesFrame } from "./frames.ts";
@@ -50,16 +51,6 @@ function encodeRoutes({ delta: { put: sections, ...delta }, ...frame }: RoutesFr
   // Cut the closing brace from the frame's JSON and the opening brace from the delta's, to put the sections between.
   const [frameStart, deltaEnd] = [JSON.stringify(frame).slice(0, -1), JSON.stringify(delta).slice(1)];
   return concatBytes([encoder.encode(`${frameStart},"delta":{"put":{`), ...parts, encoder.encode(`},${deltaEnd}}\n`)]);
-}
-
-function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
-  const result = new Uint8Array(parts.reduce((bytes, part) => bytes + part.length, 0));
-  let offset = 0;
-  for (const part of parts) {
-    result.set(part, offset);
-    offset += part.length;
-  }
-  return result;
 }
 
 /**

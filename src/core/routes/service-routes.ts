@@ -19,6 +19,7 @@ import {
   type PortSpec,
   type ServiceSpec,
 } from "../model/services/service-spec.ts";
+import { nameInStack } from "../model/services/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { isAbandoned, isEndpoint, endpointStatesOf } from "./endpoint-state.ts";
 import { connectionGapOf, holdsConnections } from "./planned-gap.ts";
@@ -60,7 +61,7 @@ export function buildServiceSection(
     name: spec.name,
     ...(spec.stack === undefined ? {} : { stack: spec.stack }),
     ...(hasConfinedWriter(state, spec.stack) && { isConfined: true }),
-    shortName: shortNameOf(spec),
+    shortName: nameInStack(spec),
     ...(service?.address === undefined ? {} : { address: service.address }),
     balance: spec.reach?.balance ?? "random",
     networks: networksOf(versions),
@@ -211,10 +212,6 @@ function endpointOf(
     standing: endpointState,
     ...(excludedNetworks.length > 0 && { excludedNetworks }),
   };
-}
-
-function shortNameOf({ name, stack }: ServiceSpec): string {
-  return stack !== undefined && name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name;
 }
 
 function bySlot(a: Task, b: Task): number {

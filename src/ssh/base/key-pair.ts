@@ -2,6 +2,7 @@
 // cannot derive a key from a seed.
 
 import { createPrivateKey, createPublicKey, randomBytes } from "node:crypto";
+import { encodeNumber } from "./key-encoding.ts";
 
 export type SshKeyPair = {
   /** "ssh-ed25519 BASE64 comment". */
@@ -55,7 +56,7 @@ export function renderPrivateKey(publicBytes: Uint8Array, seed: Uint8Array, comm
     encodeString("none"),
     encodeString("none"),
     encodeString(""),
-    encodeUint32(1),
+    encodeNumber(1),
     encodeString(publicBlob),
     encodeString(Buffer.concat([privateSection, padding])),
   ]);
@@ -70,11 +71,5 @@ function publicBlobOf(publicBytes: Uint8Array): Buffer {
 /** Encodes an SSH string: a four-byte length, then the bytes. */
 function encodeString(value: string | Uint8Array): Buffer {
   const bytes = Buffer.from(value);
-  return Buffer.concat([encodeUint32(bytes.length), bytes]);
-}
-
-function encodeUint32(value: number): Buffer {
-  const bytes = Buffer.alloc(4);
-  bytes.writeUInt32BE(value);
-  return bytes;
+  return Buffer.concat([encodeNumber(bytes.length), bytes]);
 }

@@ -3,6 +3,7 @@
 
 import { describeIngressChoices } from "#core/model/nodes/ingress-label.ts";
 import { SSH_USER } from "../base/paths.ts";
+import { matchesPattern } from "../config/patterns.ts";
 import { type NodeFile, parseNodeFile } from "../host-files/node-file.ts";
 import { architectureOf } from "./architecture.ts";
 import { checkNetwork } from "./check-network.ts";
@@ -311,7 +312,7 @@ function checkSshLogin(facts: HostFacts): readonly Finding[] {
   }
   findings.push(...checkDeniedUsers(valuesOf("denyusers")));
   const groups = facts.userGroups.length > 0 ? facts.userGroups : [SSH_USER];
-  const matchesGroup = (pattern: string): boolean => groups.some((group) => matchesPattern(group, pattern));
+  const matchesGroup = (pattern: string): boolean => groups.some((group) => matchesPattern(pattern, group));
   if (valuesOf("allowgroups").length > 0 && !valuesOf("allowgroups").some(matchesGroup)) {
     findings.push(
       ...blocker(
@@ -361,16 +362,7 @@ function checkDeniedUsers(patterns: readonly string[]): readonly Finding[] {
 
 /** A user pattern can have the form user@host. The host part cannot be evaluated here and is ignored. */
 function matchesUser(pattern: string): boolean {
-  return matchesPattern(SSH_USER, pattern.split("@")[0] ?? "");
-}
-
-/** Matches a name as sshd does: `*` stands for any number of characters, and `?` for exactly one. */
-function matchesPattern(name: string, pattern: string): boolean {
-  const source = pattern
-    .replaceAll(/[$()+.[\\\]^{|}]/g, "\\$&")
-    .replaceAll("?", ".")
-    .replaceAll("*", ".*");
-  return new RegExp(`^${source}$`).test(name);
+  return matchesPattern(pattern.split("@")[0] ?? "", SSH_USER);
 }
 
 function checkSshForwarding(facts: HostFacts, { isEdgeNode = false }: PreflightContext): readonly Finding[] {

@@ -2,6 +2,7 @@
 // without a terminal are frames: [1 byte stream][3 bytes 0][4 bytes length, big endian][payload]. With a terminal, the
 // output is raw and counts as stdout.
 
+import { concatBytes } from "#core/base/bytes.ts";
 import { EngineError, type EngineErrorKind, type LogChunk } from "#ports/container-engine.ts";
 
 const HEADER_BYTES = 8;
@@ -19,7 +20,7 @@ export class LogFrameDecoder {
 
   /** Returns the complete payloads and buffers an incomplete one. Throws an EngineError on an invalid frame header. */
   push(chunk: Uint8Array): LogChunk[] {
-    const bytes = this.#buffered.length === 0 ? chunk : concatBytes(this.#buffered, chunk);
+    const bytes = this.#buffered.length === 0 ? chunk : concatBytes([this.#buffered, chunk]);
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     const chunks: LogChunk[] = [];
     let offset = 0;
@@ -31,7 +32,7 @@ export class LogFrameDecoder {
       if (bytes.length - offset - HEADER_BYTES < length) break;
       const payload = bytes.slice(offset + HEADER_BYTES, offset + HEADER_BYTES + length);
       if (type === ENGINE_ERROR_STREAM)
-        chunks.push({ stream: "stderr", bytes: concatBytes(ENGINE_ERROR_PREFIX, payload) });
+        chunks.push({ stream: "stderr", bytes: concatBytes([ENGINE_ERROR_PREFIX, payload]) });
       else chunks.push({ stream: type === 2 ? "stderr" : "stdout", bytes: payload });
       offset += HEADER_BYTES + length;
     }
@@ -40,12 +41,6 @@ export class LogFrameDecoder {
   }
 }
 
-function concatBytes(a: Uint8Array, b: Uint8Array): Uint8Array {
-  const joined = new Uint8Array(a.length + b.length);
-  joined.set(a);
-  joined.set(b, a.length);
-  return joined;
-}
 /** Maximum length of a JSON line. No known Docker version sends longer lines. */
 const MAX_LINE_CHARS = 4 * 1024 * 1024;
 

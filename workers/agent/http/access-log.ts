@@ -5,7 +5,8 @@ import type { ServerResponse } from "node:http";
 import { DavitError } from "#core/base/errors.ts";
 import type { AgentLine, QueryReader } from "#core/protocol/agent-api.ts";
 import { readAccessLog } from "../network/ingress/access-log.ts";
-import { startJsonLines, writeWithBackpressure } from "./logs.ts";
+import { writeWithBackpressure } from "../volumes/base/program.ts";
+import { startJsonLines } from "./logs.ts";
 
 const DEFAULT_TAIL = 1_000;
 /** Maximum number of past lines. It limits memory use, because the lines are buffered until the oldest is found. */

@@ -18,8 +18,9 @@ import type { AgentCore } from "../control/agent-core.ts";
 import { listArchive } from "../logs/archive-files.ts";
 import { containerLogSource } from "../logs/container-source.ts";
 import { type SearchJob, startLogHelper } from "../logs/start-helper.ts";
+import { writeWithBackpressure } from "../volumes/base/program.ts";
 import type { HttpHandlerContext } from "./context.ts";
-import { logsInContainers, startJsonLines, writeWithBackpressure } from "./logs.ts";
+import { logsInContainers, startJsonLines } from "./logs.ts";
 
 /** Limits the memory of the helper processes. Further searches wait until one has finished. */
 const MAX_CONCURRENT_SEARCHES = 8;

@@ -16,6 +16,7 @@ import { oomKillLine } from "../logs/container-source.ts";
 import { LogLineSplitter, type LogLine } from "../logs/log-lines.ts";
 import { attemptOf } from "../plan/base/types.ts";
 import type { ObservedContainer } from "../plan/base/types.ts";
+import { writeWithBackpressure } from "../volumes/base/program.ts";
 import type { HttpHandlerContext } from "./context.ts";
 
 /** How often to check for the task's next attempt when `follow` is set. */
@@ -154,21 +155,6 @@ export function startJsonLines(response: ServerResponse): AbortSignal {
   response.writeHead(200, { "content-type": "application/x-ndjson" });
   response.flushHeaders();
   return abortController.signal;
-}
-
-/**
- * Writes text and waits for a slow client, so that memory use stays bounded. Does nothing after the client has
- * disconnected.
- */
-export async function writeWithBackpressure(response: ServerResponse, text: string): Promise<void> {
-  if (response.destroyed || response.write(text)) return;
-  await new Promise<void>((resolve) => {
-    const onReady = (): void => {
-      response.off("drain", onReady).off("close", onReady);
-      resolve();
-    };
-    response.on("drain", onReady).on("close", onReady);
-  });
 }
 
 type ContainerLog = LogPart & { readonly container: ObservedContainer };

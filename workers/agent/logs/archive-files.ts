@@ -1,10 +1,9 @@
 // Names and lists the files of the log archive, which holds one gzip file for each attempt of a removed container.
 // The name of a file describes its log completely, so one rename adds a log, and no index can disagree with the files.
 
-import { readdir } from "node:fs/promises";
 import type { AttemptLog } from "#core/protocol/log-calls.ts";
-import { ifExists } from "#disk/read-file.ts";
 import type { EngineContainer } from "#ports/container-engine.ts";
+import { listIfExists } from "../os/disk.ts";
 
 /** The archive's directory, inside the agent's state directory. */
 export const ARCHIVE_DIRECTORY = "logs";
@@ -55,11 +54,6 @@ export function parseArchiveFileName(file: string): ArchivedLog | undefined {
   };
 }
 
-/** Returns the names of all files in the archive's directory, which does not exist until the first log is saved. */
-export async function listFiles(directory: string): Promise<readonly string[]> {
-  return (await ifExists(readdir(directory))) ?? [];
-}
-
 export async function listArchive(directory: string): Promise<readonly ArchivedLog[]> {
-  return (await listFiles(directory)).flatMap((file) => parseArchiveFileName(file) ?? []);
+  return (await listIfExists(directory)).flatMap((file) => parseArchiveFileName(file) ?? []);
 }

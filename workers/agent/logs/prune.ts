@@ -5,7 +5,8 @@
 import { rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { isRetentionEnabled, type LogRetention } from "#core/model/nodes/log-retention.ts";
-import { listFiles, parseArchiveFileName } from "./archive-files.ts";
+import { listIfExists } from "../os/disk.ts";
+import { parseArchiveFileName } from "./archive-files.ts";
 
 /** Logs use at most this share of the space that would be free without them: 200 MB of 4 GB, 5 MB of 100 MB. */
 const MAX_SHARE_OF_FREE_SPACE = 0.05;
@@ -56,7 +57,7 @@ export async function pruneArchive(
 
 async function readFiles(directory: string): Promise<readonly StoredFile[]> {
   const files: StoredFile[] = [];
-  for (const name of await listFiles(directory)) {
+  for (const name of await listIfExists(directory)) {
     const log = parseArchiveFileName(name);
     if (log === undefined && !name.endsWith(".tmp")) continue;
     const stats = await stat(join(directory, name)).catch(() => undefined);

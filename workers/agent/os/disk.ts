@@ -87,7 +87,7 @@ export async function isEmptyFolder(path: string): Promise<boolean> {
   }
 }
 
-async function listIfExists(path: string): Promise<readonly string[]> {
+export async function listIfExists(path: string): Promise<readonly string[]> {
   return (await ifExists(readdir(path))) ?? [];
 }
 

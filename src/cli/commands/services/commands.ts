@@ -20,7 +20,7 @@ import {
   printResult,
   printJson,
 } from "../../base/context.ts";
-import { booleanFlag, parsedFlag, repeatableFlag, stringFlag } from "../../base/flags.ts";
+import { booleanFlag, ordinalParser, parsedFlag, repeatableFlag, stringFlag } from "../../base/flags.ts";
 import { parseVariables } from "../../base/labels.ts";
 import { variadicRefArgument, completeServiceNames, completeScaleArguments } from "../../base/refs.ts";
 import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
@@ -276,7 +276,7 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
     positional: singleServiceArgument("change", "SERVICE", "name, ID or start of the ID"),
     flags: {
       ...WAIT_FLAGS,
-      to: parsedFlag("N", parseVersion, "number of the version (`davit rollout history` lists them)"),
+      to: parsedFlag("N", ordinalParser("a version"), "number of the version (`davit rollout history` lists them)"),
       yes: YES_FLAG,
     },
     aliases: { y: "yes" },
@@ -285,11 +285,6 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
     await rollBackService(this, flags, ref);
   },
 });
-
-function parseVersion(text: string): number {
-  if (!/^[1-9]\d{0,8}$/.test(text)) throw new DavitError("invalid_input", `'${text}' is not the number of a version`);
-  return Number(text);
-}
 
 /** davit service restart SERVICE: replaces all tasks with new ones of the same version, following the update policy. */
 const serviceRestart = buildCommand<WaitFlags, [string], CliContext>({

@@ -9,7 +9,7 @@ import { optionalField } from "#core/base/optional-field.ts";
 import { MAX_MISSED_COUNT } from "#core/model/services/job.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { parseDuration } from "../../base/durations.ts";
-import { booleanFlag, parsedFlag } from "../../base/flags.ts";
+import { booleanFlag, ordinalParser, parsedFlag } from "../../base/flags.ts";
 import { waitForOperation } from "../../base/poll.ts";
 import { completeJobNames } from "../../base/refs.ts";
 import { printEmptyList, STACK_FLAG } from "../../base/stack-filter.ts";
@@ -172,7 +172,7 @@ const jobLogs = buildCommand<JobLogFlags, [string], CliContext>({
     positional: singleServiceArgument("read", "JOB", "name, ID or start of the ID", completeJobNames),
     flags: {
       ...LOG_FLAGS,
-      run: parsedFlag("N", parseRunNumber, "the run's number (`davit job history`)"),
+      run: parsedFlag("N", ordinalParser("a run"), "the run's number (`davit job history`)"),
     },
   },
   async func(flags, ref) {
@@ -180,11 +180,6 @@ const jobLogs = buildCommand<JobLogFlags, [string], CliContext>({
     await printLogs(this, flags, async (client, query, signal) => client.jobLogs(ref, { ...query, ...run }, signal));
   },
 });
-
-function parseRunNumber(text: string): number {
-  if (!/^[1-9]\d{0,8}$/.test(text)) throw new DavitError("invalid_input", `'${text}' is not the number of a run`);
-  return Number(text);
-}
 
 const positional = singleServiceArgument("change", "JOB", "name, ID or start of the ID", completeJobNames);
 
@@ -194,7 +189,7 @@ const jobCancel = buildCommand<Omit<WaitFlags, "waitMonitor"> & { readonly run?:
   parameters: {
     positional,
     flags: {
-      run: parsedFlag("N", parseRunNumber, "cancel only this run"),
+      run: parsedFlag("N", ordinalParser("a run"), "cancel only this run"),
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
     },

@@ -5,7 +5,7 @@ import { parseDurationMs } from "#core/base/duration.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { compilePattern, toLogTime } from "#core/logs/line-filter.ts";
-import { booleanFlag, parsedFlag } from "../../base/flags.ts";
+import { booleanFlag, ordinalParser, parsedFlag } from "../../base/flags.ts";
 import { parseLocalTimeMs } from "../../base/times.ts";
 
 export type LogFlags = {
@@ -50,7 +50,11 @@ export const LOG_FLAGS = {
   ignoreCase: { kind: "boolean", brief: "make --grep ignore upper and lower case", optional: true, withNegated: false },
   all: { kind: "boolean", brief: "show all logs that the nodes keep", optional: true, withNegated: false },
   task: textFlag("TASK", "show only this task: its full name, its ID or the start of its ID"),
-  attempt: parsedFlag("N", parseAttempt, "show only this attempt; each restart of a task is a new attempt"),
+  attempt: parsedFlag(
+    "N",
+    ordinalParser("an attempt; the first attempt is 1"),
+    "show only this attempt; each restart of a task is a new attempt",
+  ),
 } as const;
 export const LOG_ALIASES = { ...ACCESS_LOG_ALIASES, i: "ignoreCase", a: "all" } as const;
 
@@ -86,12 +90,6 @@ export function toLogQuery(flags: LogFlags, nowMs: number): LogQuery {
 function parseLineCount(text: string): number {
   if (text === "all") return Infinity;
   if (!/^\d{1,7}$/.test(text)) throw new DavitError("invalid_input", `'${text}' is not a number of lines`);
-  return Number(text);
-}
-
-function parseAttempt(text: string): number {
-  if (!/^[1-9]\d{0,8}$/.test(text))
-    throw new DavitError("invalid_input", `'${text}' is not the number of an attempt; the first attempt is 1`);
   return Number(text);
 }
 

@@ -5,6 +5,7 @@
 import type { ServiceView } from "#contract/services/services.ts";
 import { closestMatch } from "#core/base/closest-match.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { nameInStack } from "#core/model/services/stack-name.ts";
 import type { CliContext } from "../../base/context.ts";
 import { stringFlag } from "../../base/flags.ts";
 import { createCompleter, variadicRefArgument } from "../../base/refs.ts";
@@ -29,7 +30,7 @@ export type ProjectFlags = Pick<ComposeFlags, "file" | "envFile" | "projectDirec
 export const completeProjectServiceNames = createCompleter(async (client, context) => {
   const stack = await findProject(context, {});
   const services = await client("GET /v1/services", stack === undefined ? {} : { stack });
-  return services.map((service) => (stack === undefined ? service.name : shortName(service)));
+  return services.map((service) => (stack === undefined ? service.name : nameInStack(service)));
 });
 
 export const OPTIONAL_SERVICES_ARGUMENT = {
@@ -76,7 +77,7 @@ export async function findServices(
   const candidates = flags.projectName === undefined ? allServices : stackServices;
   const services = names.map((name) => {
     const found =
-      stackServices.find((service) => shortName(service) === name) ??
+      stackServices.find((service) => nameInStack(service) === name) ??
       candidates.find((service) => service.name === name);
     if (found === undefined) throw unknownServiceError(name, stack, stackServices);
     return found;
@@ -88,10 +89,6 @@ export async function findService(context: CliContext, flags: ProjectFlags, name
   const [service] = await findServices(context, flags, [name]);
   if (service === undefined) throw unknownServiceError(name, undefined, []);
   return service;
-}
-
-function shortName({ name, stack }: ServiceView): string {
-  return stack !== undefined && name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name;
 }
 
 function notDeployedError(stack: string): DavitError {
@@ -111,12 +108,12 @@ function unknownServiceError(
     });
   if (stackServices.length === 0) return notDeployedError(stack);
   const [, serviceName, slotOrNode] = /^([^.]+)\.(.+)$/.exec(name) ?? [];
-  const owner = stackServices.find((service) => [service.name, shortName(service)].includes(serviceName ?? ""));
+  const owner = stackServices.find((service) => [service.name, nameInStack(service)].includes(serviceName ?? ""));
   if (owner !== undefined)
     return new DavitError("not_found", `'${name}' names a task, but this command takes a service`, {
       hint: `for one task, use \`davit service exec ${owner.name}.${slotOrNode} COMMAND\`, or \`davit service logs ${owner.name}.${slotOrNode}\``,
     });
-  const names = stackServices.map(shortName);
+  const names = stackServices.map(nameInStack);
   const closest = closestMatch(name, names);
   return new DavitError(
     "not_found",

@@ -6,6 +6,7 @@ import type { Danger } from "../../base/errors.ts";
 import type { Node } from "../../model/records.ts";
 import type { Mount } from "../../model/services/mounts.ts";
 import { isNodeLocalVolume, type ServiceSpec, type StackSpec } from "../../model/services/service-spec.ts";
+import { nameInStack } from "../../model/services/stack-name.ts";
 import { type FoundData, isFolderGone, isTemporaryPath } from "../../model/volumes/known-folder.ts";
 import { type State, volumeByName } from "../../model/world.ts";
 import { specOf } from "../services/current-version.ts";
@@ -134,8 +135,7 @@ function hintFor(
   { name, template }: ServiceSpec,
   before: DataMount,
 ): string {
-  const keyOf = (fullName: string): string =>
-    fullName.startsWith(`${stack}_`) ? fullName.slice(stack.length + 1) : fullName;
+  const keyOf = (fullName: string): string => nameInStack({ name: fullName, stack });
   const { mounts } = template.container;
   const old = before.kind === "volume" ? volumeByName(state, before.volume) : undefined;
   const after = mounts.find(({ target }) => target === before.target);

@@ -8,6 +8,11 @@ export function isStackName(name: string): boolean {
   return STACK_NAME.test(name);
 }
 
+/** Returns the name that a stack's file has for a service or volume: `web` for `shop_web`. */
+export function nameInStack({ name, stack }: { readonly name: string; readonly stack?: string | undefined }): string {
+  return stack !== undefined && name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name;
+}
+
 /** Describes the rule, for the end of an error message. */
 export const STACK_NAME_RULE = "use 1–63 characters of [a-z0-9_-], starting with a letter or digit";
 

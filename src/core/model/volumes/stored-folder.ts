@@ -3,6 +3,7 @@
 // index of the entries, and the others hold the contents of files. Nodes unpack the folder themselves, without the
 // container engine. Pure.
 
+import { concatBytes } from "../../base/bytes.ts";
 import { canonicalJson } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
 import { type ImageBlob, type ImageContent, manifestOf, referenceOf } from "../services/image.ts";
@@ -98,7 +99,7 @@ export function packFolder(
   });
   const layers = [
     addBlob(() => utf8(canonicalJson(index))),
-    ...groups.map((files) => addBlob(() => concat(files.map(readUnchanged)))),
+    ...groups.map((files) => addBlob(() => concatBytes(files.map(readUnchanged)))),
   ];
   const rootfs = { diff_ids: layers.map(({ digest }) => digest) };
   const config = addBlob(() => utf8(canonicalJson({ os: OS, architecture: ARCHITECTURE, rootfs })));
@@ -116,16 +117,6 @@ export function ownerOf({ uid, gid }: Permissions): Omit<Permissions, "mode"> {
 // The dashboard's page imports this file, so it cannot use `Buffer`.
 function utf8(text: string): Uint8Array {
   return new TextEncoder().encode(text);
-}
-
-function concat(parts: readonly Uint8Array[]): Uint8Array {
-  const bytes = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
-  let offset = 0;
-  for (const part of parts) {
-    bytes.set(part, offset);
-    offset += part.length;
-  }
-  return bytes;
 }
 
 function groupIntoLayers(

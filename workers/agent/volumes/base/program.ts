@@ -118,7 +118,7 @@ export function programError(errorPrefix: string, { exitCode, stderrLines }: Pro
 }
 
 /** Resolves when the stream can take more data or has closed. Data for a closed stream is dropped. */
-export async function writeWithBackpressure(stream: Writable, bytes: Uint8Array): Promise<void> {
+export async function writeWithBackpressure(stream: Writable, bytes: Uint8Array | string): Promise<void> {
   if (stream.destroyed || stream.write(bytes)) return;
   await new Promise<void>((resolve) => {
     const done = (): void => {

@@ -1,7 +1,8 @@
 // Guesses which resting files and folders will change while a backup reads them, so that they are copied too. A wrong
 // guess costs another attempt or some disk space, and never a wrong backup: the files are checked afterwards. Pure.
 
-import { type FileState, folderOf } from "./file-states.ts";
+import { parentOf } from "#core/volumes/merge-files.ts";
+import { type FileState } from "./file-states.ts";
 
 const MEBIBYTE = 1024 * 1024;
 /** Limits the work for a volume that turns out to be too busy for a pause. */
@@ -38,7 +39,7 @@ export type CopyGuess = {
 
 /** Databases create their next log files in advance, beside the current one and with the same size. */
 export function logSegmentTest(changing: readonly FileState[]): CopyGuess["isLogSegment"] {
-  const keyOf = ({ sizeBytes, path }: FileState): string => `${sizeBytes} ${folderOf(path)}`;
+  const keyOf = ({ sizeBytes, path }: FileState): string => `${sizeBytes} ${parentOf(path)}`;
   const keys = new Set(changing.map(keyOf));
   return (file) => file.sizeBytes >= MEBIBYTE && keys.has(keyOf(file));
 }

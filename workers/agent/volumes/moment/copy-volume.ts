@@ -4,6 +4,7 @@
 import { mkdir } from "node:fs/promises";
 import { DavitError } from "#core/base/errors.ts";
 import type { EarlierAttempts } from "#core/protocol/moment-calls.ts";
+import { parentOf } from "#core/volumes/merge-files.ts";
 import { isHarmlessFileError } from "../base/file-errors.ts";
 import { programError, runProgram } from "../base/program.ts";
 import { availableSpace } from "../base/space.ts";
@@ -16,7 +17,7 @@ import {
   measureFiles,
   supportsReflinks,
 } from "./copy-files.ts";
-import { type FileState, folderOf, forEachDifference, forEachState, listStates, pathInput } from "./file-states.ts";
+import { type FileState, forEachDifference, forEachState, listStates, pathInput } from "./file-states.ts";
 
 /** No pause is long enough for more, and each copy may need a mount. */
 const MAX_CHANGING_FILES = 20_000;
@@ -108,7 +109,7 @@ export async function copyChanges(volume: PreparedVolume, target: string, signal
     const earlyCopy = earlyCopies.get(record);
     if (earlyCopy !== undefined) copies.push(earlyCopy);
     else if (kind === "folder" && folders.has(path)) archived.push(state);
-    else if (folders.has(folderOf(path))) (kind === "other" ? archived : inPlace).push(state);
+    else if (folders.has(parentOf(path))) (kind === "other" ? archived : inPlace).push(state);
   });
   const archive = `${target}/folders.tar`;
   await archiveEntries(dataPath, archived, archive, signal);
@@ -145,8 +146,8 @@ async function findFoldersToCopy(listing: string, maxNames: number): Promise<Rea
   const newest = await findNewest(listing, ({ kind }) => kind === "folder", maxNames / 4);
   const nameCounts = new Map(newest.map(({ path }) => [path, 0]));
   await forEachState(listing, ({ path }) => {
-    const count = nameCounts.get(folderOf(path));
-    if (count !== undefined) nameCounts.set(folderOf(path), count + 1);
+    const count = nameCounts.get(parentOf(path));
+    if (count !== undefined) nameCounts.set(parentOf(path), count + 1);
   });
   return chooseFolders(nameCounts, maxNames);
 }

@@ -35,11 +35,6 @@ export function parseFileState(record: string): FileState {
   return { record, changedAtMs, identity, kind, links: Number(links), sizeBytes: Number(size), mtime, path };
 }
 
-/** Returns "" for the volume's own folder. */
-export function folderOf(path: string): string {
-  return path.slice(0, Math.max(0, path.lastIndexOf("/")));
-}
-
 /** Returns the path as a message shows it. */
 export function describePath({ path, kind }: FileState): string {
   const name = JSON.stringify(Buffer.from(path.slice("./".length), "latin1").toString());

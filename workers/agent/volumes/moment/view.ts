@@ -5,10 +5,11 @@
 import { type FileHandle, link, mkdir, open, unlink, writeFile } from "node:fs/promises";
 import { PassThrough } from "node:stream";
 import { invariant } from "#core/base/invariant.ts";
+import { parentOf } from "#core/volumes/merge-files.ts";
 import { runProgramOrThrow } from "../base/program.ts";
 import { fullPath } from "../base/walk.ts";
 import { type CopiedVolume, FOLDER_ARCHIVE_OPTIONS, latestListingOf } from "./copy-volume.ts";
-import { type FileState, folderOf, forEachDifference, listStates, pathInput } from "./file-states.ts";
+import { type FileState, forEachDifference, listStates, pathInput } from "./file-states.ts";
 import mountViewScript from "./mount-view.sh" with { type: "text" };
 
 const ERROR_PREFIX = "cannot put the copies in place of their files";
@@ -28,7 +29,7 @@ export async function mountView(volume: CopiedVolume, signal: AbortSignal): Prom
   await mkdir(live);
   const copied = new Set([...copies.map(({ state }) => state), ...archived].map(({ path }) => path));
   const mounts = [
-    ...[...copied].filter((path) => !copied.has(folderOf(path))),
+    ...[...copied].filter((path) => !copied.has(parentOf(path))),
     ...inPlace.map(({ path }) => path),
   ].sort();
   const lineOf = (path: string): string =>
@@ -58,7 +59,7 @@ async function buildTree({ copies, archive, inPlace }: CopiedVolume, tree: strin
   const entries = [...inPlace, ...copies.map(({ state }) => state)];
   await run(
     ["mkdir", "--parents"],
-    entries.map(({ kind, path }) => (kind === "folder" ? path : folderOf(path))),
+    entries.map(({ kind, path }) => (kind === "folder" ? path : parentOf(path))),
   );
   await run(
     ["touch"],

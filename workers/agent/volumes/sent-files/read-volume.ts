@@ -6,6 +6,7 @@ import { MAX_STORED_FOLDER_ENTRIES } from "#core/model/volumes/stored-folder.ts"
 import { NOTES_FILE } from "#core/volumes/edit-notes.ts";
 import { DIRECTORY, findSentDigest, hasOnlyPlaceholders, type ListedFile } from "#core/volumes/folder-changes.ts";
 import { isMountStub } from "#core/volumes/merge-files.ts";
+import { sha256 } from "#images/list-folder.ts";
 import { walk } from "../base/walk.ts";
 import { type FolderFile, listFolder, textPathOf } from "../transfer/list-files.ts";
 import { type Journal, readJournal, saveJournal } from "./journal.ts";
@@ -74,8 +75,4 @@ export async function fingerprintOf(path: string, known: KnownFiles, nowMs: numb
     hash.update(JSON.stringify([name, stats.ino, stats.size, stats.ctimeMs]));
   }
   return hash.digest("hex");
-}
-
-function sha256(bytes: Uint8Array): string {
-  return createHash("sha256").update(bytes).digest("hex");
 }
