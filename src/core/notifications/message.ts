@@ -4,9 +4,9 @@
 import type { NotificationView } from "#contract/monitoring/notifications.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { FailureCause } from "#contract/services/services.ts";
+import { withoutOutput } from "../facts/services/quoted-output.ts";
 import type { Report } from "./due-reports.ts";
 import type { TrackedProblem } from "./tracked-problems.ts";
-import { withoutOutput } from "./without-output.ts";
 
 /**
  * The limit for title and text together, in UTF-8 bytes. Discord takes 2,000 characters, which is the smallest limit of

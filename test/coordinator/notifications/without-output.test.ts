@@ -1,7 +1,10 @@
 // Tests that a notification has no output of a container, a health check or a hook.
 
 import { expect, test } from "vitest";
+import { QUOTE_OUTPUT } from "#core/facts/services/quoted-output.ts";
 import { composeMessage } from "#core/notifications/message.ts";
+import { describeCommandFailure } from "#workers/agent/engine/run-command.ts";
+import { findFailure } from "#workers/agent/volumes/backup/before-text.ts";
 import { serviceDown } from "./problem-examples.ts";
 
 function messageAbout(reason: string) {
@@ -28,6 +31,21 @@ test.each([
   const message = messageAbout(words + output);
   expect(JSON.stringify(message)).not.toContain("planted");
   expect(message.text).toContain(`Reason: ${words}. For the output, run davit status`);
+});
+
+const hookFailure = (exitCode?: number): string =>
+  describeCommandFailure("seed", { ...(exitCode !== undefined && { exitCode }), output: "planted" }, 1_000);
+const WRITTEN: Readonly<Record<keyof typeof QUOTE_OUTPUT, readonly string[]>> = {
+  unhealthy: [QUOTE_OUTPUT.unhealthy("planted")],
+  failingCheck: [QUOTE_OUTPUT.failingCheck("planted")],
+  startHook: [hookFailure(1), hookFailure()].map(QUOTE_OUTPUT.startHook),
+  backupHook: ["before", "after"].map((name) => QUOTE_OUTPUT.backupHook("planted", name, 1)),
+  backupText: [QUOTE_OUTPUT.backupText("planted", findFailure("\ndavit: exit code 1 in line 2").failure ?? "")],
+  trial: [QUOTE_OUTPUT.trial("planted", "shop_db")],
+};
+
+test.each(Object.values(WRITTEN).flat())("a notification lacks the output that davit quotes in `%s`", (reason) => {
+  expect(JSON.stringify(messageAbout(reason))).not.toContain("planted");
 });
 
 test("a reason without such output stays whole", () => {

@@ -2,6 +2,7 @@
 // so each task is checked by its process and by its network health check. Checks that need Docker are suspended. Has no
 // side effects.
 
+import { QUOTE_OUTPUT } from "#core/facts/services/quoted-output.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { PlanInput, ProbeTarget, TaskRun, HealthResult } from "./base/types.ts";
 import { networkProbeOf } from "./readiness/health.ts";
@@ -46,7 +47,7 @@ export function planOutage({ tasks, runs, healthResults, liveContainers }: Outag
 function applyHealthResult(run: TaskRun, result: HealthResult | undefined): TaskRun {
   if (run.failureReason !== undefined) return markDown(run, "unhealthy", run.failureReason);
   if (result === undefined) return run;
-  if (!result.healthy) return markDown(run, "unhealthy", `unhealthy: ${result.output}`);
+  if (!result.healthy) return markDown(run, "unhealthy", QUOTE_OUTPUT.unhealthy(result.output));
   if (run.status.healthy === true) return run;
   return { ...run, status: { ...withoutOutage(run).status, healthy: true } };
 }

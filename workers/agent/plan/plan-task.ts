@@ -4,6 +4,7 @@
 
 import type { TaskId } from "#core/base/ids.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { QUOTE_OUTPUT } from "#core/facts/services/quoted-output.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
@@ -575,7 +576,7 @@ function planHealth(
   if (health.kind === "unhealthy") {
     const markedFailed = markUnhealthy(
       run,
-      `unhealthy: ${health.output === "" ? "its probe failed" : health.output}`,
+      QUOTE_OUTPUT.unhealthy(health.output === "" ? "its probe failed" : health.output),
       health.output,
     );
     return {

@@ -3,6 +3,7 @@
 
 import { reasonOf } from "#core/base/errors.ts";
 import { describeCommand } from "#core/base/program-name.ts";
+import { QUOTE_OUTPUT } from "#core/facts/services/quoted-output.ts";
 import type { Hook } from "#core/model/services/service-spec.ts";
 import type { Clock } from "#ports/clock.ts";
 import { type ContainerEngine, EngineError } from "#ports/container-engine.ts";
@@ -28,7 +29,7 @@ export async function runPostStart(
     if (result.exitCode !== 0)
       throw new EngineError(
         "failed",
-        `post_start hook ${describeCommandFailure(describeCommand(hook.argv), result, POST_START_TIMEOUT_MS)}`,
+        QUOTE_OUTPUT.startHook(describeCommandFailure(describeCommand(hook.argv), result, POST_START_TIMEOUT_MS)),
       );
   }
 }

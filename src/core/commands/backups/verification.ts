@@ -4,6 +4,7 @@
 import { putBackupRecord } from "../../backups/ownership.ts";
 import { backupRecordOf } from "../../backups/volume-backups.ts";
 import type { VolumeId } from "../../base/ids.ts";
+import { QUOTE_OUTPUT } from "../../facts/services/quoted-output.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import type { TrialService } from "../../model/volumes/verification.ts";
 import type { State } from "../../model/world.ts";
@@ -73,7 +74,7 @@ function recordFailedStart(run: FinishedRun, failed: FailedStart): Update {
 function describeFailure({ service, reason, lastOutput }: FailedStart, history: string): string {
   const lines = lastOutput.split("\n").slice(-MAX_OUTPUT.lines).join("\n  ").slice(-MAX_OUTPUT.chars);
   const output = lines === "" ? "" : `. Its last output:\n  ${lines}`;
-  return `${service} does not start on the restored files: ${reason}. ${history}${output}`;
+  return QUOTE_OUTPUT.trial(`${reason}. ${history}${output}`, service);
 }
 
 function describeStarts({ files, starts }: VerifyResult): string {

@@ -2,6 +2,7 @@
 // what depends on its listening sockets. Has no side effects.
 
 import { PROBES } from "#contract/base/constants.ts";
+import { QUOTE_OUTPUT } from "#core/facts/services/quoted-output.ts";
 import { sortedPorts } from "#core/facts/services/served-ports.ts";
 import { localDataOf } from "#core/facts/volumes/local-data.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
@@ -137,7 +138,8 @@ function healthBeforeResult({ nowMs }: ReadinessInput, { status }: TaskRun): Hea
 function healthAfterFailure(assignment: TaskAssignment, run: TaskRun, output: string): Health {
   const wasHealthy = run.hasPassedCheck === true || run.status.healthy === true;
   if (wasHealthy || !hasData(assignment, run)) return { kind: "unhealthy", output };
-  return { kind: "pending", reason: `health check fails: ${output}; it is not restarted because it has data`, output };
+  const reason = `${QUOTE_OUTPUT.failingCheck(output)}; it is not restarted because it has data`;
+  return { kind: "pending", reason, output };
 }
 
 export function hasData({ container, volumes }: TaskAssignment, { status }: TaskRun): boolean {

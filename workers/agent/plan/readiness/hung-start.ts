@@ -1,6 +1,7 @@
 // Decides whether a container with data hangs, if its health check fails from its start. A database may take hours to
 // recover, and each restart would begin that again. So the time alone does not decide, but what the program does. Pure.
 
+import { QUOTE_OUTPUT } from "#core/facts/services/quoted-output.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { WorkCounters } from "../../host/process-tree.ts";
 import type { ObservedContainer, PlanInput, StartWatch, TaskRun } from "../base/types.ts";
@@ -29,7 +30,7 @@ export function watchFailingStart(
   if (watch === undefined) return current;
   const hang = describeHang(watch);
   if (hang !== undefined) return { run, health: { kind: "unhealthy", output: `${health.output}; ${hang}` } };
-  const reason = `health check fails: ${health.output}; it may be recovering its data, and is restarted if it stays idle for ${MAX_IDLE_MINUTES} minutes`;
+  const reason = `${QUOTE_OUTPUT.failingCheck(health.output)}; it may be recovering its data, and is restarted if it stays idle for ${MAX_IDLE_MINUTES} minutes`;
   return {
     run: watch === last ? run : { ...run, startWatch: watch },
     health: { ...health, reason, wakeAtMs: watch.atMs + MINUTE_MS },

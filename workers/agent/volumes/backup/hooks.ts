@@ -4,6 +4,7 @@
 import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { QUOTE_OUTPUT } from "#core/facts/services/quoted-output.ts";
 import type { BackupHooks } from "#core/protocol/backup-calls.ts";
 import { takeTurn } from "../base/container-turns.ts";
 import type { BackupOperationDeps, RunResult } from "./backup-host.ts";
@@ -138,9 +139,8 @@ async function runHook(
   const { exitCode, stdout, stderrTail } = await exec(container, argv);
   const { failure, output: errorOutput } = findFailure(stderrTail);
   const output = lastLines(errorOutput) || lastLines(stdout) || "it printed nothing";
-  if (exitCode !== 0)
-    throw new DavitError("unavailable", `the command ${name} the backup failed with exit code ${exitCode}: ${output}`);
-  if (failure !== undefined) return `${failure}: ${output}`;
+  if (exitCode !== 0) throw new DavitError("unavailable", QUOTE_OUTPUT.backupHook(output, name, exitCode));
+  if (failure !== undefined) return QUOTE_OUTPUT.backupText(output, failure);
   if (errorOutput.trim() !== "") container.notes.push(`the '${name}' command printed: ${output}`);
   return undefined;
 }
