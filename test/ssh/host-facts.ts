@@ -47,8 +47,6 @@ const DEBIAN_12: Readonly<Record<string, string>> = {
   user: "",
   apparmor: "",
   node: "",
-  issuers: "",
-  unit: "",
   "unit-active": "inactive",
   "unit-stale": "",
   keys: "",

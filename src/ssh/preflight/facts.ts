@@ -18,7 +18,6 @@ export type HostFacts = {
   readonly wallMs: number;
   readonly os: {
     readonly id: string;
-    readonly idLike: readonly string[];
     readonly version: string;
     readonly name: string;
   };
@@ -59,7 +58,6 @@ export type HostFacts = {
     readonly active: boolean;
     readonly version?: string;
     readonly apiVersion?: string;
-    readonly installedByDavit: boolean;
     readonly isSnap: boolean;
   };
   /** The installed network tools: "nft", "wg". */
@@ -75,8 +73,6 @@ export type HostFacts = {
   readonly isSelinuxEnforcing: boolean;
   readonly davitInstallation: {
     readonly nodeFileText: string;
-    readonly issuersFileText: string;
-    readonly unitFileText: string;
     readonly unitActive: boolean;
     /**
      * True if the agent's binary or files have changed since its process started. This happens if a join or an upgrade
@@ -163,8 +159,6 @@ function parseDavitInstallation(
 ): HostFacts["davitInstallation"] {
   return {
     nodeFileText: text("node"),
-    issuersFileText: text("issuers"),
-    unitFileText: text("unit"),
     unitActive: text("unit-active") === "active",
     unitNeedsRestart: text("unit-stale") !== "",
     authorizedKeys: text("keys"),
@@ -203,7 +197,6 @@ function parseOs(lines: readonly string[]): HostFacts["os"] {
   const id = values.get("ID") ?? "unknown";
   return {
     id,
-    idLike: (values.get("ID_LIKE") ?? "").split(" ").filter((word) => word !== ""),
     version: values.get("VERSION_ID") ?? "",
     name: values.get("PRETTY_NAME") ?? id,
   };
@@ -236,7 +229,6 @@ function parseDocker(lines: readonly string[]): HostFacts["docker"] {
     installed: lines.some((line) => line.endsWith("/dockerd")) || apiVersion !== undefined,
     active: lines.includes("active") || apiVersion !== undefined,
     isSnap: lines.some((line) => line === "from-snap" || line.includes("/snap/bin/")),
-    installedByDavit: lines.includes("by-davit"),
     ...(version === undefined ? {} : { version }),
     ...(apiVersion === undefined ? {} : { apiVersion }),
   };

@@ -124,7 +124,6 @@ command -v dockerd
 timeout 10 docker version --format 'server {{.Server.Version}} {{.Server.APIVersion}}' ||
   dockerd --version | awk '{ sub(",", "", $3); print "program", $3 }'
 systemctl is-active docker
-[ -e "$ENGINE_MARKER" ] && echo by-davit
 systemctl is-active -q snap.docker.dockerd && echo from-snap
 section sshd
 # sshd -T fails without this folder. With ssh.socket, it exists only after the first connection.
@@ -141,10 +140,6 @@ cat /sys/fs/selinux/enforce
 
 section node
 cat "$NODE_FILE"
-section issuers
-cat "$ISSUERS_FILE"
-section unit
-cat "$UNIT_FILE"
 section unit-active
 systemctl is-active "$UNIT"
 section unit-stale
