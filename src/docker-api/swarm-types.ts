@@ -14,7 +14,6 @@ export type SwarmObject = {
   readonly UpdatedAt: string;
 };
 
-export type SwarmDriver = Json<Docker.TaskSpecLogDriver>;
 export type SwarmMount = Json<Docker.Mount>;
 /** Where a secret or config appears in the container. `Mode` is a number: 292 is 0444. */
 export type SwarmFile = Json<Docker.TaskSpecContainerSpecSecretsInnerFile>;
