@@ -276,6 +276,21 @@ describe("routes on a node", () => {
     expect(side.routesApplied.at(-1)).toBe(2);
   });
 
+  test.each([
+    ["awaits_reload", undefined, "awaits_reload"],
+    ["awaits_reload", "nft failed", undefined],
+    ["rejected", "nft failed", "rejected"],
+  ] as const)("the ingress fault %s, with the firewall's problem %s, is reported as %s", async (fault, other, kind) => {
+    const works = { apply: async () => {}, remove: async () => {} };
+    const { world, side } = await startAgent([
+      { ...works, name: "firewall", reportedProblem: other },
+      { ...works, name: "ingress", servesOnlyExternalClients: true, reportedProblem: "a.test/", ingressFault: fault },
+    ]);
+    await connect(world, side);
+    const { networkError, ingressFault } = await world.core.readNodeInfo();
+    expect([networkError, ingressFault]).toEqual([expect.stringContaining("ingress: a.test/"), kind]);
+  });
+
   test("the agent's network controllers apply a network configuration one after another, and each ends up with the newest version", async () => {
     const [mesh, firewall] = [new RecordingController("mesh"), new RecordingController("firewall")];
     const { world, side } = await startAgent([mesh, firewall]);
