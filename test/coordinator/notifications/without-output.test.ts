@@ -30,11 +30,11 @@ test.each([
 ])("a notification ends the reason after `%s`, and names the command that shows the output", (words, output) => {
   const message = messageAbout(words + output);
   expect(JSON.stringify(message)).not.toContain("planted");
-  expect(message.text).toContain(`Reason: ${words}. For the output, run davit status`);
+  expect(message.text).toContain(`Reason: ${words}. For the output, run \`davit status\``);
 });
 
 const hookFailure = (exitCode?: number): string =>
-  describeCommandFailure("seed", { ...(exitCode !== undefined && { exitCode }), output: "planted" }, 1_000);
+  describeCommandFailure("seed", { exitCode, output: "planted" }, 1_000);
 const WRITTEN: Readonly<Record<keyof typeof QUOTE_OUTPUT, readonly string[]>> = {
   unhealthy: [QUOTE_OUTPUT.unhealthy("planted")],
   failingCheck: [QUOTE_OUTPUT.failingCheck("planted")],
