@@ -5,14 +5,14 @@ import type { Source } from "./sources.ts";
 
 /** The files that may match such a phrase. */
 export const SENTENCE_READERS: readonly string[] = [
-  // Holds the frozen phrases.
+  // These hold the frozen phrases.
+  "src/core/protocol/previous-reports.ts",
   "src/core/facts/services/legacy-texts.ts",
   // These change only how something is shown, or match the names of commands.
   "src/cli/commands/services/ps.ts",
   "src/core/confinement/hidden-texts.ts",
   "src/dashboard/page/pages/tasks.tsx",
   "src/docker-api/api.ts",
-  "workers/agent/plan/reasons.ts",
   // These read a marker that davit writes only for them.
   "src/cli/commands/swarm/import.ts",
   "src/cli/commands/kubernetes/export-files.ts",

@@ -4,6 +4,7 @@
 
 import type { TaskId } from "#core/base/ids.ts";
 import { optionalField } from "#core/base/optional-field.ts";
+import { QUOTE_OUTPUT } from "#core/facts/services/quoted-output.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
@@ -52,7 +53,7 @@ import { probeOf, evaluateHealth, withCheckResult } from "./readiness/health.ts"
 import { watchFailingStart } from "./readiness/hung-start.ts";
 import { planReadiness } from "./readiness/plan-readiness.ts";
 import { planRouteRequest } from "./readiness/route-answer.ts";
-import { downloadReasonChange } from "./reasons.ts";
+import { beginPreparing } from "./reasons.ts";
 import { planResize } from "./resize.ts";
 import { mayStartNow } from "./start-order.ts";
 import {
@@ -414,7 +415,7 @@ function planPrepared(
   // too, or the inspections would repeat forever.
   const clampedRun = run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;
   const download = input.downloads.get(assignment.container.image);
-  const preparing = advanceRun(clampedRun, "preparing", input.nowMs, downloadReasonChange(run.status, download));
+  const preparing = beginPreparing(clampedRun, download, input.nowMs);
   const preparation = planPrepare(input, assignment, preparing);
   switch (preparation.kind) {
     case "rejected": {
@@ -575,7 +576,7 @@ function planHealth(
   if (health.kind === "unhealthy") {
     const markedFailed = markUnhealthy(
       run,
-      `unhealthy: ${health.output === "" ? "its probe failed" : health.output}`,
+      QUOTE_OUTPUT.unhealthy(health.output === "" ? "its probe failed" : health.output),
       health.output,
     );
     return {
