@@ -1,21 +1,21 @@
-// Checks that the command line accepts each command that a hint, a remedy or another message can print. The dashboard's
-// search finds them, so this also checks what it offers for copying.
+// Checks that the command line accepts each command that a hint, a remedy or another message can print.
 
 import { expect, test } from "vitest";
 import { type Source, sources } from "#test/tidy/sources.ts";
-import { parseFaults, printedCommands } from "./printed-commands.ts";
+import { parseFaults, printedCommands, unmarkedCommands } from "./printed-commands.ts";
 
-/** Help texts and terminal messages in which the search misses the end of the command. None is shown for copying. */
-const MISREAD: readonly string[] = [
-  "davit backup without a file",
-  "davit backup without an argument",
-  "davit cp web:/app/log.txt",
-  "davit dashboard has printed",
-  "davit deploy does not support --pull never",
-  "davit rollback returns here",
-  "davit secret create",
-  "davit volume use brings back the data that was",
-  "davit volume use brings them back",
+const CODE = sources((path) => /^(src|workers)\/.*\.tsx?$/.test(path));
+/** Their strings are no messages: help, a page's own text, files that davit writes, and names in protocols. */
+const WRITES_NO_MESSAGE: readonly string[] = [
+  "src/api/handlers/monitoring/health-metrics.ts",
+  "src/cli/app.ts",
+  "src/cli/commands/swarm/report.ts",
+  "src/cli/help/",
+  "src/cli/operations/install/unit.ts",
+  "src/coordinator/base/options.ts",
+  "src/dashboard/page/",
+  "src/kubernetes/print.ts",
+  "src/ssh/base/paths.ts",
 ];
 
 async function faultsIn(source: Source): Promise<readonly { readonly command: string; readonly fault: string }[]> {
@@ -25,22 +25,25 @@ async function faultsIn(source: Source): Promise<readonly { readonly command: st
 }
 
 test("the command line accepts every davit command in the strings of the source", async () => {
-  const code = sources((path) => /^(src|workers)\/.*\.tsx?$/.test(path));
-  expect(code.flatMap(printedCommands).length).toBeGreaterThan(800);
+  expect(CODE.flatMap(printedCommands).length).toBeGreaterThan(800);
   const faults = await Promise.all(
-    code.map(async (source) => (await faultsIn(source)).map((one) => ({ ...one, path: source.path }))),
+    CODE.map(async (source) => (await faultsIn(source)).map((one) => ({ ...one, path: source.path }))),
   );
-  const isMisread = ({ command, path }: { readonly command: string; readonly path: string }): boolean =>
-    MISREAD.includes(command) && /^src\/(cli|dashboard)\//.test(path);
-  expect(faults.flat().filter((one) => !isMisread(one))).toEqual([]);
+  expect(faults.flat()).toEqual([]);
+});
+
+test("every davit command in a message stands in backticks", () => {
+  const messages = CODE.filter(({ path }) => !WRITES_NO_MESSAGE.some((start) => path.startsWith(start)));
+  expect(messages.flatMap((source) => unmarkedCommands(source).map((one) => `${source.path}: ${one}`))).toEqual([]);
+  expect(unmarkedCommands({ path: "a.ts", text: '"see `davit ps`, or davit status"' })).toEqual(["davit status"]);
 });
 
 test.each([
-  ['"first remove it: davit stack rm --volumes"', "STACK"],
-  ["`run davit volume wipe ${name}`", "no command wipe"],
-  ['`run davit volume rm ${name}${force ? " --force" : ""}`', "no flag --force"],
-  ["`run davit node drain ${name} soon`", "Too many arguments"],
-  ['"run davit deploy --timeout never"', "never"],
+  ['"first remove it: `davit stack rm --volumes`"', "STACK"],
+  ["`run \\`davit volume wipe ${name}\\``", "no command wipe"],
+  ['`run \\`davit volume rm ${name}${force ? " --force" : ""}\\``', "no flag --force"],
+  ["`run \\`davit node drain ${name} soon\\``", "Too many arguments"],
+  ['"run `davit deploy --timeout never`"', "never"],
 ])("the check of printed commands reports the fault in %s", async (text, fault) => {
   expect(await faultsIn({ path: "a.ts", text })).toMatchObject([{ fault: expect.stringContaining(fault) }]);
 });

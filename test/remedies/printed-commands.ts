@@ -7,44 +7,63 @@ import { buildCli } from "#cli/app.ts";
 import { prepareArguments } from "#cli/arguments/arguments.ts";
 import type { CliContext } from "#cli/base/context.ts";
 import { splitWords } from "#compose/values/values.ts";
+import { isDavitCommand, splitAtCommands, type TextPart } from "#core/base/commands-in-text.ts";
 import { reasonOf } from "#core/base/errors.ts";
-import { splitRemedy } from "#dashboard/model/remedy-commands.ts";
 import type { Target } from "#test/cli/command-tree.ts";
 import { commandFaults } from "#test/manual/command-lines.ts";
 import type { Source } from "#test/tidy/sources.ts";
 
 const APP = buildCli({ withStackTraces: false, asJson: false });
+const VERBS = ("getAllEntries" in APP.root ? APP.root.getAllEntries() : []).map(
+  ({ name }) => name["convert-camel-to-kebab"],
+);
+const COMMAND_START = new RegExp(String.raw`(?<![\w="-]|\| )davit (?:${VERBS.join("|")})(?![\w-])`, "g");
+const IS_ONLY_COMMAND = new RegExp(String.raw`^(?:sudo )?${COMMAND_START.source}(?!.*(?:[.,;:] |\n))`);
+/** The help and the API's description have their own layout. The tests of the manual check their commands. */
+const HELP_FIELDS = ["docs", "brief", "fullDescription", "examples", "description", "summary", "customUsage"];
 const VALUE = "VALUE";
 const PLACEHOLDER = /[A-Z]{2}|…/;
 const MAX_VARIANTS = 64;
 /** After these words, a command is meant to be pasted. Elsewhere a sentence may only name it, without its arguments. */
-const ASKS_TO_RUN = /(?:\b(?:[Rr]un|[Ss]ee|[Tt]hen)|:) '?$/;
+const ASKS_TO_RUN = /(?:\b(?:[Rr]un|[Ss]ee|[Tt]hen)|:) $/;
 /** "Run davit node add again" means the arguments that the user has typed before. */
 const REPEATS = /^ again/;
 
 export type PrintedCommand = { readonly text: string; readonly isToPaste: boolean };
 type AstNode = { readonly type?: string; readonly [field: string]: unknown };
 
-export function printedCommands({ path, text }: Source): readonly PrintedCommand[] {
-  if (!text.includes("davit ")) return [];
-  const commands = stringsIn(parseAst(text, { lang: path.endsWith("x") ? "tsx" : "ts" }))
-    .flatMap((one) => one.split(/\n| {2,}| [|&]+ /))
-    .flatMap((line) =>
-      splitRemedy(line).flatMap(({ kind, text: command }, index, parts) =>
-        kind === "command" && /^(sudo )?davit /.test(command)
-          ? {
-              text: command.replace(/^sudo /, ""),
-              isToPaste: ASKS_TO_RUN.test(parts[index - 1]?.text ?? "") && !REPEATS.test(parts[index + 1]?.text ?? ""),
-            }
-          : [],
-      ),
-    );
+export function printedCommands(source: Source): readonly PrintedCommand[] {
+  const commands = messagesOf(source).flatMap((parts) =>
+    parts.flatMap(({ kind, text }, index) => {
+      const isToPaste = ASKS_TO_RUN.test(parts[index - 1]?.text ?? "") && !REPEATS.test(parts[index + 1]?.text ?? "");
+      // A string that is only a command is a part of a longer one, or a field of the API.
+      if (kind === "text" && (parts.length > 1 || !IS_ONLY_COMMAND.test(text))) return [];
+      return text
+        .split(/ [|&]+ /)
+        .filter(isDavitCommand)
+        .map((command) => ({ text: command.replace(/^sudo /, ""), isToPaste }));
+    }),
+  );
   return [...new Map(commands.map((one) => [JSON.stringify(one), one])).values()];
+}
+
+/** Returns the beginning of each command that stands in a sentence without backticks. */
+export function unmarkedCommands(source: Source): readonly string[] {
+  return messagesOf(source)
+    .flatMap((parts) => (parts.length === 1 && IS_ONLY_COMMAND.test(parts[0]?.text ?? "") ? [] : parts))
+    .flatMap(({ kind, text }) => (kind === "text" ? (text.match(COMMAND_START) ?? []) : []));
+}
+
+function messagesOf({ path, text }: Source): readonly (readonly TextPart[])[] {
+  if (!text.includes("davit ")) return [];
+  return stringsIn(parseAst(text, { lang: path.endsWith("x") ? "tsx" : "ts" })).map(splitAtCommands);
 }
 
 function stringsIn(value: unknown): readonly string[] {
   if (typeof value !== "object" || value === null) return [];
   const node = value as AstNode;
+  if (node.type === "CallExpression" && String((node["callee"] as AstNode)["name"]).endsWith("Flag")) return [];
+  if (node.type === "Property" && HELP_FIELDS.includes(String((node["key"] as AstNode)["name"]))) return [];
   const own = node.type === "Literal" || node.type === "TemplateLiteral" ? variantsOf(node) : [];
   return [...own.filter((text) => text.includes("davit ")), ...Object.values(node).flatMap(stringsIn)];
 }

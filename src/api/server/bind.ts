@@ -223,7 +223,7 @@ function auditAndCreateForbiddenError(
     {
       hint:
         confinementOfScopes(actor.scopes) === undefined
-          ? "use a token with another role: `davit token create --role …`"
+          ? "use a token with another role: `davit token create NAME --role ROLE`"
           : "ask an admin",
     },
   );

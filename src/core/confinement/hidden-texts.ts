@@ -3,7 +3,7 @@
 
 import { deepEqual } from "../base/canonical.ts";
 import { withoutSuggestions } from "../base/closest-match.ts";
-import { replaceCommands } from "../base/commands-in-text.ts";
+import { isDavitCommand, replaceCommands, splitAtCommands } from "../base/commands-in-text.ts";
 import { DavitError } from "../base/errors.ts";
 import { hideInLegacyPhrases, legacyNameLists, type PhraseReader } from "../facts/services/legacy-texts.ts";
 import { fitsOneStack } from "../grants/stack-scope.ts";
@@ -20,6 +20,8 @@ const HIDDEN = "(hidden)";
 /** A name, without the suffix of a task or a replica's volume. */
 const NAME = /(stack )?([a-zA-Z0-9][\w-]*(?:\.[a-zA-Z_][\w-]*)*)/g;
 const HIDDEN_COMMAND = "(a command for another stack: ask an admin)";
+/** The words of a command before its arguments: a verb, or a noun and a verb. */
+const VERBS = /(?:sudo )?davit (?:(?:logs|ps|restart|scale|start|stop)\b|\S+(?: \S+)?)/g;
 const LOOPBACK_ADDRESS = /^(127\.|::1$)/;
 /** The names of commands and flags stay as they were released, however the advice around them is worded. */
 const ADMIN_COMMAND =
@@ -27,10 +29,23 @@ const ADMIN_COMMAND =
 
 /** Returns the words of a text that the filter hides if they are names of other stacks' objects. */
 export function namesIn(text: string): readonly string[] {
+  return [
+    ...wordsOf(text).filter((name) => name.includes("_")),
+    ...(text.includes("`") ? splitAtCommands(text) : []).flatMap((part) =>
+      part.kind === "command" ? argumentsOf(part.text) : [],
+    ),
+    ...legacyNameLists(text).flatMap(wordsOf),
+  ];
+}
+
+function wordsOf(text: string): readonly string[] {
   // This runs for each event, and the groups of a match take longer than the search.
-  const wordsOf = (part: string): readonly string[] =>
-    (part.match(NAME) ?? []).map((name) => name.replace("stack ", ""));
-  return [...wordsOf(text).filter((name) => name.includes("_")), ...legacyNameLists(text).flatMap(wordsOf)];
+  return (text.match(NAME) ?? []).map((name) => name.replace("stack ", ""));
+}
+
+/** An argument is no ordinary word of a sentence, so it counts as a name even without an underscore. */
+function argumentsOf(command: string): readonly string[] {
+  return isDavitCommand(command) ? wordsOf(command.replaceAll(VERBS, "").replaceAll(/ --?[\w-]+/g, "")) : [];
 }
 
 /** Returns the filter that hides what the token must not see. `formerNames` are of other stacks' objects that may be gone. */
@@ -61,6 +76,11 @@ export function textFilter(state: State, pattern: string, formerNames: readonly 
     isOwnStack: (name) => matchesStack(pattern, name),
     mayHaveBackupsOf: (volume) => fitsOneStack(volume) || isGranted(grants, `volume=${volume}`),
   };
+  // Nobody could run a command with a hidden name among its arguments, so all of it is replaced.
+  const hideCommand = (command: string): string | undefined =>
+    isDavitCommand(command) && (command.includes(HIDDEN) || argumentsOf(command).some((name) => otherNames.has(name)))
+      ? HIDDEN_COMMAND
+      : undefined;
   const hideAddresses = addressHider(state, grants);
   return filterOf((text) => {
     const withoutNames = hideInLegacyPhrases(withoutSuggestions(text, isHiddenSuggestion), reader).replaceAll(
@@ -68,10 +88,7 @@ export function textFilter(state: State, pattern: string, formerNames: readonly 
       (match, prefix: string | undefined, name: string) =>
         isHiddenName(name, prefix) ? `${prefix ?? ""}${HIDDEN}` : match,
     );
-    // Nobody could run a command with a hidden name among its arguments.
-    return hideAddresses(
-      replaceCommands(withoutNames, (command) => (command.includes(HIDDEN) ? HIDDEN_COMMAND : undefined)),
-    );
+    return hideAddresses(replaceCommands(withoutNames, hideCommand));
   });
 }
 

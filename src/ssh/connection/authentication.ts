@@ -120,7 +120,7 @@ function insufficientKeyError(target: SshTarget, offer: KeyOffer): DavitError {
 }
 
 function otherMethodError(target: SshTarget, methods: string): DavitError {
-  return new ConnectError(target, `the server asks for ${methods}, and davit logs in only with a key`, {
+  return new ConnectError(target, `the server asks for ${methods}, and davit can log in only with a key`, {
     kind: "ssh_keys_refused",
     hint: `set PubkeyAuthentication yes and AuthenticationMethods publickey for the users ${target.user} and davit in the host's sshd_config`,
   });

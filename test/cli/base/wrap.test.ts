@@ -47,20 +47,35 @@ test.each([
   "davit ipv6 on",
   "davit --context prod logs tests --follow",
   "davit function deploy . --env 'TEXT=one, and  two' --yes",
+])("a command of davit stays on one line, without its backticks: %s", (command) => {
+  expect(wrapLines(`run \`${command}\`, then wait`, 5)).toBe(`run\n  ${command},\n  then\n  wait`);
+  expect(wrapLines(`run \`${command}\``, undefined)).toBe(`run ${command}`);
+});
+
+test.each([
   "DAVIT_HOST=ssh://root@n1 davit status",
   "sudo systemctl stop davit && sudo davit up",
   "sudo ufw prepend allow from 10.0.0.1 to any port ssh",
   "echo 'me ALL=(ALL) NOPASSWD: ALL' | sudo tee -a /etc/sudoers.d/zz-davit",
-  "(ssh-keygen -R '[n1]:22')",
+  "ssh-keygen -R '[n1]:22'",
   "cd /var/lib/davit && rm -rf runs",
-  "'iptables-legacy -I FORWARD -j ACCEPT'",
-  "`any other program`",
-])("a command stays on one line, however narrow the terminal is: %s", (command) => {
-  expect(wrapLines(`run ${command}, then wait`, 5)).toBe(`run\n  ${command},\n  then\n  wait`);
+  "any other program",
+])("another command stays on one line, however narrow the terminal is: %s", (command) => {
+  expect(wrapLines(`run (\`${command}\`), then wait`, 5)).toBe(`run\n  (\`${command}\`),\n  then\n  wait`);
+});
+
+test("a command below a table's row stays whole when the table is printed, and a cell with one is aligned", () => {
+  const rows = [["a", "run `davit volume rm shop_data --keep-data` first"]];
+  expect(wrapLines(renderTable(["NAME", "REASON"], rows, 20), 20)).toContain(
+    " davit volume rm shop_data --keep-data\n",
+  );
+  expect(wrapLines(renderTable(["WHAT", "N"], [["`davit ps`", "1"]]), undefined)).toBe("WHAT      N\ndavit ps  1");
 });
 
 test("the sentence after a command is wrapped, and so is one about davit", () => {
-  expect(wrapWords("davit status shows why davit waits", 5, "").join("/")).toBe("davit status/shows/why/davit/waits");
+  expect(wrapWords("`davit status` shows why davit waits", 5, "").join("/")).toBe(
+    "`davit status`/shows/why/davit/waits",
+  );
   expect(wrapWords("'df -h' on the host's disk", 5, "").join("/")).toBe("'df -h'/on/the/host's/disk");
 });
 

@@ -63,7 +63,19 @@ test("each reference to a service of another stack needs a grant", () => {
 test("when a backup is refused, a confined token gets the advice to run `volume restore` without --from", () => {
   const target = { volume: "shop_data", repository: "n2:/b" };
   const message = checkForeignBackups({ id: asId("volume") }, target, [{ id: "a", atMs: 0 }]);
-  expect(textFilter(initialState(), "shop")(message)).toContain("davit volume restore shop_data. If");
+  expect(textFilter(initialState(), "shop")(message)).toContain("`davit volume restore shop_data`. If");
+});
+
+test.each([
+  ["`davit volume rm data` frees it", "(a command for another stack: ask an admin) frees it"],
+  ["run `davit stop shop_web && davit start data`", "run (a command for another stack: ask an admin)"],
+  ["run `davit volume move blog_db n2`, or wait", "run (a command for another stack: ask an admin), or wait"],
+  [
+    "the data returns with `davit volume backup shop_db --data`",
+    "the data returns with `davit volume backup shop_db --data`",
+  ],
+])("a confined token sees no command with another stack's name, whatever the words around it: %s", (text, shown) => {
+  expect(textFilter(initialState(), "shop", ["data", "backup", "blog_db"])(text)).toBe(shown);
 });
 
 test("docs/tenants.md describes every kind of grant", () => {

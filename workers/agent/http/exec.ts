@@ -40,7 +40,7 @@ export async function serveExec(
       "unavailable",
       `cannot run a command in task ${taskId}: it has no running container on this node`,
       {
-        hint: "see `davit service ps`",
+        hint: "see `davit service ps SERVICE`",
       },
     );
   if (functionAssignmentOf(context, taskId) !== undefined && /^(\/bin\/)?(ba)?sh$/.test(request.argv[0] ?? ""))

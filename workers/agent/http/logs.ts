@@ -44,7 +44,7 @@ export async function sendLogs(
   const logs = logsOfTask(context, taskId).filter(({ log }) => log.attempt === (requestedAttempt ?? log.attempt));
   if (logs.length === 0 && !(follow && isAssignedToRun(context, taskId))) {
     throw new DavitError("not_found", `cannot read the logs: task ${taskId} has no container on this node`, {
-      hint: "see `davit service ps` for why it has not started",
+      hint: "see `davit service ps SERVICE` for why it has not started",
     });
   }
   const signal = startJsonLines(response);

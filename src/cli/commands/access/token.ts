@@ -50,7 +50,7 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
         "the only stack that it can deploy; with --confined also a pattern such as 'shop-pr-*'",
       ),
       confined: booleanFlag("keep it away from the nodes and from other stacks"),
-      ssh: booleanFlag("give it an SSH key, and print one secret for a pipeline: see `davit help ci`"),
+      ssh: booleanFlag("give it an SSH key, and print one secret for a pipeline: see davit help ci"),
       expires: {
         kind: "parsed",
         parse: parseLifetimeSeconds,

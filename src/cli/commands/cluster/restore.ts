@@ -73,18 +73,15 @@ export const restore = buildCommand<Flags, [string?], CliContext>({
         "USER@NODE",
         "restore the newest state backup on this node, instead of a file; needs the recovery key",
       ),
-      dataDir: stringFlag(
-        "DIR",
-        "data directory (default: the service's directory, or else the default of `davit up`)",
-      ),
+      dataDir: stringFlag("DIR", "data directory (default: the service's directory, or else the default of davit up)"),
       maxSize: parsedFlag("SIZE", parseSize, "refuse a backup that unpacks to more than this (default: 1GB)"),
       force: booleanFlag("replace newer data, and take over the nodes from a running coordinator"),
       yes: YES_FLAG,
       dismiss: booleanFlag(
-        "restore nothing: end the warnings that `davit status` shows since the last restore, or end a rehearsal",
+        "restore nothing: end the warnings that davit status shows since the last restore, or end a rehearsal",
       ),
       isForUp: { kind: "boolean", brief: "run as part of davit up --restore-from", default: false, hidden: true },
-      rebuild: { ...stringFlag("STEP", "run as part of `davit init --from`"), hidden: true },
+      rebuild: { ...stringFlag("STEP", "run as part of davit init --from"), hidden: true },
     },
     aliases: { y: "yes" },
   },
@@ -283,7 +280,7 @@ function restoreServiceOptions(
 function printStartCommand(context: CliContext, dataDir: string, backup: UnpackedBackup | undefined): void {
   const dataDirFlag = dataDir === defaultDataDir(context) ? "" : ` --data-dir ${dataDir}`;
   const options = flagsToArgs(restoredOptions({}, backup?.manifest.options ?? {}, PERMISSIVE_MACHINE).flags).join(" ");
-  printResult(context, `start the coordinator: davit up${dataDirFlag}${options === "" ? "" : ` ${options}`}`);
+  printResult(context, `start the coordinator: \`davit up${dataDirFlag}${options === "" ? "" : ` ${options}`}\``);
 }
 
 /** Pretends that every address and file exists, so that no option of the backup is skipped. */

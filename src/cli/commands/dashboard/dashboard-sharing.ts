@@ -36,7 +36,7 @@ const dashboardEnable = buildCommand<EnableFlags, [string], CliContext>({
         optional: true,
         brief: "source of the certificate, as for routes (default: auto)",
       },
-      certificate: stringFlag("NAME", "use this certificate from `davit certificate add`"),
+      certificate: stringFlag("NAME", "use this certificate from davit certificate add"),
       timeout: { kind: "parsed", parse: parseDuration, brief: "how long to wait", default: "2m", placeholder: "TIME" },
     },
   },

@@ -39,7 +39,7 @@ export const FUNCTION_FLAGS = {
   keepEnv: repeatableFlag("NAME", "keep the value that this environment variable had last in the deployed function"),
   secret: repeatableFlag(
     "NAME=SECRET",
-    "set an environment variable to the value of a secret (see `davit secret create`)",
+    "set an environment variable to the value of a secret (see davit secret create)",
   ),
   network: repeatableFlag(
     "NAME",

@@ -54,7 +54,7 @@ function describeRetention(retention: LogRetention): string {
   const { maxAgeMs, maxBytes } = retention;
   if (!isRetentionEnabled(retention)) {
     const flags = [maxAgeMs === 0 ? " --max-age 7d" : "", maxBytes === 0 ? " --max-size 200MB" : ""].join("");
-    return `nodes keep no logs of removed containers; to turn this on: davit log-retention${flags}`;
+    return `nodes keep no logs of removed containers; to turn this on: \`davit log-retention${flags}\``;
   }
   const [unit, unitMs] = TIME_UNITS.find(([, ms]) => maxAgeMs % ms === 0) ?? ["s", 1_000];
   return `nodes keep the logs of removed containers for ${maxAgeMs / unitMs} ${unit}, and at most ${formatBytes(maxBytes)} each`;

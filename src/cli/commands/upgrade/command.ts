@@ -79,7 +79,7 @@ export const upgrade = buildCommand<Flags, [], CliContext>({
       dryRun: booleanFlag("check and show the plan, change nothing"),
       yes: YES_FLAG,
       binary: stringFlag("FILE", "the davit binary to install (default: this binary)"),
-      user: stringFlag("NAME", "SSH user for the nodes (default: the one given to `davit node add`)"),
+      user: stringFlag("NAME", "SSH user for the nodes (default: the one given to davit node add)"),
       identity: repeatableFlag("FILE", "private key file for the nodes; no other key is used"),
       sshConfig: stringFlag("FILE", "use this file instead of ~/.ssh/config"),
       sudoPasswordStdin: booleanFlag("read the sudo password from standard input"),

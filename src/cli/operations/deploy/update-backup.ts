@@ -12,7 +12,7 @@ import { ProgressLine } from "../volumes/progress-line.ts";
 
 const RETRY_MS = 300;
 
-export const NO_BACKUP_FLAG = booleanFlag("do not back up the stack first, in a cluster with `davit backup --to`");
+export const NO_BACKUP_FLAG = booleanFlag("do not back up the stack first, in a cluster with davit backup --to");
 export type NoBackupFlag = { readonly noBackup: boolean };
 
 export function backupOption(context: CliContext, { noBackup = false }: Partial<NoBackupFlag>): BackupOption {

@@ -21,7 +21,7 @@ export function checkNodeRemoval(removal: Removal, pair: StandbyView | undefined
     "in_use",
     `cannot remove ${name}: it has the ${isStandbyInUse ? "standby" : "primary"} coordinator`,
     {
-      hint: `first run ${isStandbyInUse ? "" : "`davit standby switch`, then "}davit standby rm ${name}`,
+      hint: `first run ${isStandbyInUse ? "" : "`davit standby switch`, then "}\`davit standby rm ${name}\``,
     },
   );
 }

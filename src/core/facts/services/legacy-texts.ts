@@ -1,6 +1,6 @@
-// Holds every phrase of davit's own that a rule reads. Agents and stored records of earlier releases have only text, so
-// the patterns match what those releases wrote, and never change. Decisions in new code use a field, or the `kind` of
-// an error. Pure.
+// Finds what a sentence says about other stacks, for the filter of confined tokens. Stored events and the previous
+// release's agents have only text, and after `upgrade --back` that release looks for the same words in what this one has
+// stored. So these phrases cannot change. Decisions use a field, or the `kind` of an error. Pure.
 
 /** The lists in which a name without an underscore, which could be an ordinary word, is known to be a name. */
 const NAME_LISTS = [

@@ -110,5 +110,5 @@ export function formatAmount(name: LimitName, amount: number): string {
 export function limitHint(name: LimitName, amount: number, stack: string | undefined): string {
   const value = formatAmount(name, 2 * amount).replace(" ", "");
   const scope = stack === undefined ? "" : ` --stack ${stack.endsWith("*") ? `'${stack}'` : stack}`;
-  return `${LIMITS[name].remedy}, or ask an admin to raise the limit: davit limits${scope} --${name} ${value}`;
+  return `${LIMITS[name].remedy}, or ask an admin to raise the limit: \`davit limits${scope} --${name} ${value}\``;
 }
