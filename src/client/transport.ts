@@ -347,7 +347,7 @@ function unreachableError(target: ClientTarget, reason: string, code: "unavailab
 /** Errors that come before a request is delivered: the text to match, a plain explanation, and an optional hint. */
 const KNOWN_ERRORS: readonly (readonly [errorText: string, explanation: string, hint?: string])[] = [
   [
-    "`davit relay` ended with code 127",
+    "davit relay ended with code 127",
     "`davit relay` was not found there",
     "ask an admin to put davit into the PATH of that SSH user",
   ],

@@ -40,7 +40,7 @@ describe("client transports", () => {
     await expect(nobody("GET /v1/version")).rejects.toMatchObject({
       code: "unavailable",
       message: expect.stringContaining("does not answer at /tmp/davit-nobody/davit.sock") as string,
-      hint: "start the coordinator: sudo systemctl start davit if it is installed as a service, or else davit up; if it runs on another machine, set DAVIT_HOST. To set up a cluster: davit init USER@HOST",
+      hint: "start the coordinator: `sudo systemctl start davit` if it is installed as a service, or else `davit up`; if it runs on another machine, set DAVIT_HOST. To set up a cluster: `davit init USER@HOST`",
     });
     const refusing = createClient({
       kind: "dial",

@@ -107,7 +107,7 @@ test.each([
 });
 
 test.each([
-  ["was installed for macOS", withBuild("darwin-arm64"), {}, "Run npm install --os=linux"],
+  ["was installed for macOS", withBuild("darwin-arm64"), {}, "Run `npm install --os=linux"],
   ["does not use Node-API", withAddon(addon(62, "node_register")), {}, "fast has no native addon for Linux"],
   ["would not come along", withAddon(addon(62)), { files: ["none"] }, "Remove --files none"],
 ])("a native addon that %s is refused", async (_, files, flags, message) => {

@@ -73,9 +73,9 @@ test.each<[string, Files | string, RegExp]>([
   ["a numbered weekday", worker(WRANGLER.replace('*"]', '1"]')), /1 is Sunday at Cloudflare/],
   ["Deno's database", `\nawait Deno.openKv();\n${HELLO}`, /index.ts:2:7.*Deno.openKv does not exist/],
   ["an import of a URL", `import "https://modules.test/a.ts";\n${HELLO}`, /index.ts:1:9.*npm install/],
-  ["a missing npm: package", `\nimport "npm:gone@2";`, /index.ts:2:9.*run npm install gone@2/],
+  ["a missing npm: package", `\nimport "npm:gone@2";`, /index.ts:2:9.*run `npm install gone@2`/],
   ["another version of a package", 'import "npm:hono@3";', /does not allow the installed version 5/],
-  ["a missing jsr: package", 'import "jsr:@std/encoding/hex";', /run npx jsr add @std\/encoding/],
+  ["a missing jsr: package", 'import "jsr:@std/encoding/hex";', /run `npx jsr add @std\/encoding/],
   [
     "a Durable Object",
     'import { DurableObject } from "cloudflare:workers";\nexport default class extends DurableObject {}',

@@ -118,7 +118,7 @@ test.each([false, true])(
     model.state.volumeBackup.delete(id);
     await paste(
       serving,
-      `${restoreCommand(model.state, { name: "shop_db" }, { ...run, snapshot: "cc000001" })} --yes --detach`,
+      `${restoreCommand(model.state, { name: "shop_db" }, { ...run, snapshot: "cc000001" }).slice(1, -1)} --yes --detach`,
     );
     expect(model.state.volumeBackup.get(id)?.run?.source).toEqual(run.source);
   },

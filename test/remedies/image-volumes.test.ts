@@ -93,7 +93,7 @@ test("a replica whose host has given its name to another one starts there after 
   await paste(serving, "davit start -p shop --detach");
   expect(replicas()).toEqual([]);
   expect(JSON.stringify(await problemsOf(serving))).toContain(
-    "without that data: to start there, run davit node activate n1",
+    "without that data: to start there, run `davit node activate n1`",
   );
   await paste(serving, "davit node activate n1");
   expect(replicas()).toEqual([expect.stringMatching(/^n1/)]);

@@ -313,7 +313,7 @@ test("the remedy for a failed restart repeats it, and returns to no earlier vers
   await paste(serving, "davit service restart shop_web --detach");
   serving.backend.run(120_000);
   const [problem] = await problemsOf(serving);
-  expect(problem?.remedy).toContain("repeat the restart: davit service restart shop_web");
+  expect(problem?.remedy).toContain("repeat the restart: `davit service restart shop_web`");
   model.missing.clear();
   await paste(serving, "davit service restart shop_web --detach");
   expect(nodesOf("web")).toHaveLength(1);

@@ -62,7 +62,7 @@ function messagesOf({ path, text }: Source): readonly (readonly TextPart[])[] {
 function stringsIn(value: unknown): readonly string[] {
   if (typeof value !== "object" || value === null) return [];
   const node = value as AstNode;
-  if (node.type === "CallExpression" && String((node["callee"] as AstNode)["name"]).endsWith("Flag")) return [];
+  if (node.type === "CallExpression" && /(Flag|Argument)$/.test(String((node["callee"] as AstNode)["name"]))) return [];
   if (node.type === "Property" && HELP_FIELDS.includes(String((node["key"] as AstNode)["name"]))) return [];
   const own = node.type === "Literal" || node.type === "TemplateLiteral" ? variantsOf(node) : [];
   return [...own.filter((text) => text.includes("davit ")), ...Object.values(node).flatMap(stringsIn)];

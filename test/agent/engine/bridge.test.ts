@@ -66,7 +66,7 @@ describe("a bridge without the required options", () => {
     await world.assign(taskAssignmentOf(1));
     await world.clock.advance(2_000);
     expect(world.status(1)?.reason).toBe(
-      "network davit0 on n1 was not created for a mesh (enable_ip_masquerade is not set), and has 2 containers: it is recreated once no container uses it (davit node drain n1)",
+      "network davit0 on n1 was not created for a mesh (enable_ip_masquerade is not set), and has 2 containers: it is recreated once no container uses it (`davit node drain n1`)",
     );
     world.engine.networks.set("davit0", { ...old, members: [] });
     await world.clock.advance(12_000);

@@ -98,7 +98,7 @@ test("fetching an image from the coordinator fails after a timeout if no data ar
   expect(await unsent).toMatch(/has not sent it.*Other nodes: there are none/);
   const lost = images.fetch(reference).catch(String);
   await images.checkImage({ reference });
-  expect(await lost).toContain("send it again with davit deploy --build");
+  expect(await lost).toContain("send it again with `davit deploy --build`");
 });
 
 test("an edge node waits for an image while it is cut off or parts of it arrive", async () => {

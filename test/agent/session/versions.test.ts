@@ -18,7 +18,7 @@ test("agent and coordinator each refuse an incompatible protocol version and adv
   const old = side.connect(world, (link) => {
     link.agent.alter = (frame) => (frame.type === "challenge" ? { ...frame, protocol: 0 } : frame);
   });
-  await expect(old.opening).rejects.toThrow("too old for this coordinator: run davit upgrade");
+  await expect(old.opening).rejects.toThrow("too old for this coordinator: run `davit upgrade`");
   const newer = side.connect(world, (link) => {
     link.agent.alter = (frame) => (frame.type === "challenge" ? { ...frame, protocol: 2 } : frame);
   });
@@ -28,7 +28,7 @@ test("agent and coordinator each refuse an incompatible protocol version and adv
   });
   await expect(young.opening).rejects.toMatchObject({
     code: "not_supported",
-    message: expect.stringContaining("too old for this coordinator: run davit upgrade"),
+    message: expect.stringContaining("too old for this coordinator: run `davit upgrade`"),
   });
 });
 

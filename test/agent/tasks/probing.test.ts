@@ -152,5 +152,5 @@ test("an unknown kind of health check leaves a task neither healthy nor unhealth
   await world.clock.advance(600_000);
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 1 });
   expect(world.status(1)).not.toHaveProperty("healthy");
-  expect(world.status(1)?.reason).toContain("does not support 'semaphore' health checks: run davit upgrade");
+  expect(world.status(1)?.reason).toContain("does not support 'semaphore' health checks: run `davit upgrade`");
 });

@@ -39,7 +39,7 @@ test.each([{ pull_policy: "never" }, { pull_policy: "always" }, {}, { image: "in
     await serving.backend.mutate(PUSH_BY_OTHER_TOKEN);
     const spec = stack({ image: "app:1", ...keys });
     for (const dryRun of [true, false])
-      expect(await forbidden(deploy(serving.ci, spec, { dryRun }))).toMatch(/image=app$/);
+      expect(await forbidden(deploy(serving.ci, spec, { dryRun }))).toMatch(/image=app`$/);
     await grant(serving, "ci", "image=app");
     await deploy(serving.ci, spec);
   },

@@ -30,7 +30,7 @@ test.each([
     const { ci, client, backend } = await setUp();
     await deploy(client, twoServices(keys, {}));
     backend.run(60_000);
-    expect(await forbidden(deploy(ci, CANARY))).toContain(`davit grant add ci ${needed}`);
+    expect(await forbidden(deploy(ci, CANARY))).toContain(`\`davit grant add ci ${needed}\``);
   },
 );
 
@@ -58,8 +58,8 @@ describe.each([
     for (const spec of [PLAIN, CANARY, WITH_HOOK]) {
       const text = await forbidden(deploy(ci, spec));
       expect(text).toContain("in its deployed version 1");
-      expect(text).toMatch(/\nask an admin for: .*\nOr remove the service with davit service rm/);
-      expect(text).toContain(`davit grant add ci ${needed}`);
+      expect(text).toMatch(/\nask an admin for: .*\nOr remove the service with `davit service rm`/);
+      expect(text).toContain(`\`davit grant add ci ${needed}\``);
     }
     await ci("DELETE /v1/services/{ref}", X);
     backend.run(30_000);

@@ -94,7 +94,7 @@ describe("grants", () => {
     const { ci, client } = serving;
     for (const [needed, keys, topLevel] of NEEDED) {
       const spec = stack(keys, topLevel);
-      expect((await forbidden(deploy(ci, spec))).split("grant add ci ")[1]).toBe(needed);
+      expect((await forbidden(deploy(ci, spec))).split("`davit grant add ci ")[1]).toBe(`${needed}\``);
       await grant(serving, "ci", needed);
       await deploy(ci, spec);
       await ci("POST /v1/services/{ref}/restart", X);

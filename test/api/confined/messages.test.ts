@@ -248,7 +248,7 @@ describe("what errors and warnings tell a confined token", () => {
         hint: expect.stringMatching(/ask an admin$/),
       });
     expect((await refusal(deploy(ci, secret("ci_none")))).hint).toBe(
-      "create it: davit secret create --stack ci ci_none FILE",
+      "create it: `davit secret create --stack ci ci_none FILE`",
     );
   });
 

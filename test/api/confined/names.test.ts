@@ -44,7 +44,7 @@ describe("names", () => {
     const restore = (ref: string) => ci("POST /v1/volumes/{ref}/restore", { ref, body: {} });
     const force = (ref: string) => ci("POST /v1/volumes/{ref}/backup", { ref, body: { force: true } });
     for (const act of [list, force, restore]) {
-      expect(await forbidden(act("ci_a_d"))).toMatch(/may be another stack's[^]*grant add ci volume=ci_a_d$/);
+      expect(await forbidden(act("ci_a_d"))).toMatch(/may be another stack's[^]*grant add ci volume=ci_a_d`$/);
       await act("ci_d");
     }
     await ci("POST /v1/volumes/{ref}/backup", { ref: "ci_a_d", body: {} });
@@ -80,7 +80,7 @@ describe("names", () => {
       await grant(serving, "ci", "port=9000-9099");
       await deploy(client, blogOn(9_001));
       await client("POST /v1/services/{ref}/stop", { ref: "blog_x" });
-      expect(await forbidden(deploy(ci, onRange("9000-9099")))).toMatch(/a range without 9001.* ci port=9001$/);
+      expect(await forbidden(deploy(ci, onRange("9000-9099")))).toMatch(/a range without 9001.* ci port=9001`$/);
       await deploy(ci, onRange("9010-9019"));
       await deploy(client, blogOn(9_019));
       await deploy(ci, onRange("9010-9029"));
@@ -134,13 +134,13 @@ describe("names", () => {
 
   test("a command that would need a hidden name is not recommended to a confined token", async () => {
     const { ci, backend } = await setUp();
-    const message = "Run davit volume move ci_d n2, or davit volume move shop_data n1. Then davit stops shop_web";
+    const message = "Run `davit volume move ci_d n2`, or `davit volume move shop_data n1`. Then davit stops shop_web";
     const events = [{ type: "task.waiting", subject: { kind: "stack", id: "ci", name: "ci" }, message }];
     await backend.mutate(() => ({ changes: [], preconditions: [], events, audit: [], result: undefined }));
     expect(await Array.fromAsync(ci.events({ past: true }))).toMatchObject([
       {
         message:
-          "Run davit volume move ci_d n2, or (a command for another stack: ask an admin). Then davit stops (hidden)",
+          "Run `davit volume move ci_d n2`, or (a command for another stack: ask an admin). Then davit stops (hidden)",
       },
     ]);
   });
@@ -171,11 +171,11 @@ describe("names", () => {
     const messages = async () =>
       (await Array.fromAsync(ci.events({ past: true, type: "volume.backup_failed" }))).map(({ message }) => message);
     expect(await messages()).toEqual([
-      expect.stringContaining("davit volume restore ci_d. "),
+      expect.stringContaining("`davit volume restore ci_d`. "),
       expect.stringMatching(/displace\. They may be another stack's.*the grant volume=ci_a_d$/),
     ]);
     await grant(serving, "ci", "volume=ci_a_d");
-    expect((await messages())[1]).toContain("davit volume restore ci_a_d. ");
+    expect((await messages())[1]).toContain("`davit volume restore ci_a_d`. ");
   });
 
   test("a confined token is told what to do when its deploy is refused because of a restored volume or a backup password without the stack's prefix", async () => {

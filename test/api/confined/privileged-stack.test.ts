@@ -63,7 +63,7 @@ describe("a stack that an admin has made privileged", () => {
     backend.run(10_000);
     const exportData = () => Array.fromAsync(ci.exportVolume("ci_data", {}));
     for (const act of [() => ci("POST /v1/services/{ref}/restart", X), exportData])
-      expect(await forbidden(act())).toContain("remove the service with davit service rm");
+      expect(await forbidden(act())).toContain("remove the service with `davit service rm`");
     expect(await forbidden(deploy(ci, WITH_DATA))).toContain("in its deployed version 1 is privileged");
     expect(await Array.fromAsync(ci.events({ past: true, type: "volume.export_failed" }))).toEqual([]);
   });

@@ -267,7 +267,7 @@ test("while an admin's `davit run` has a setting without a grant, the token is t
     () => deploy(ci, stack({ deploy: { replicas: 2 } })),
   ])
     expect(await forbidden(act())).toMatch(
-      /and ci_x has a container of davit run.*\nwait until that container has ended$/s,
+      /and ci_x has a container of `davit run`.*\nwait until that container has ended$/s,
     );
 });
 

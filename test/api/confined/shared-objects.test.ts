@@ -61,7 +61,7 @@ test("a required anti-affinity to another stack's service needs the grant priori
   await grant(serving, "ci", "service=shop_web");
   const avoiding = (required: boolean) => stack({ "x-davit": { anti_affinity: [{ service: "shop_web", required }] } });
   await deploy(serving.ci, avoiding(false));
-  expect(await forbidden(deploy(serving.ci, avoiding(true)))).toMatch(/keeps shop_web off its nodes[^]*ci priority$/);
+  expect(await forbidden(deploy(serving.ci, avoiding(true)))).toMatch(/keeps shop_web off its nodes[^]*ci priority`$/);
 });
 
 test("a confined token sees why its volume cannot be backed up, although the password is the cluster's secret", async () => {
@@ -160,7 +160,7 @@ test("a confined token cannot join a network that does not exist yet and would n
   const serving = await setUp();
   const spec = stack({ networks: ["n"] }, { networks: { n: { name: "ci_later", external: true } } });
   expect(await forbidden(deploy(serving.ci, spec))).toContain(
-    "remove 'external: true' from the network, or ask an admin for: davit grant add ci network=ci_later",
+    "remove 'external: true' from the network, or ask an admin for: `davit grant add ci network=ci_later`",
   );
   expect((await refusal(deploy(serving.ci, { ...spec, networks: [] }))).message).toContain("ci_later");
   await serving.ci("POST /v1/networks", { body: { name: "ci_later", stack: "ci" } });

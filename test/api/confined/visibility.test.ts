@@ -218,7 +218,7 @@ describe("nodes and removed grants", () => {
       () => ci("GET /v1/volumes/{ref}/snapshots", data),
       () => ci("POST /v1/volumes/{ref}/restore", { ...data, body: {} }),
     ])
-      expect(await forbidden(act())).toMatch(/--to PLACE, or ask an admin for: davit grant add ci backup=\/b$/);
+      expect(await forbidden(act())).toMatch(/--to PLACE`, or ask an admin for: `davit grant add ci backup=\/b`$/);
     const { volumeBackup } = backend.model.state;
     for (const [id, { run: _run, ...record }] of volumeBackup) volumeBackup.set(id, record);
     for (const body of [{}, { repository: "/c" }])

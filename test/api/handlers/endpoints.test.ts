@@ -80,7 +80,7 @@ describe("stacks and services", () => {
     expect((await client("GET /v1/services/{ref}", { ref: id.slice(0, 8) })).name).toBe("shop_web");
     expect(await refusal(client("GET /v1/services/{ref}", { ref: "shop_we" }))).toMatchObject({
       code: "not_found",
-      hint: "list the services: davit service ls",
+      hint: "list the services: `davit service ls`",
     });
   });
 

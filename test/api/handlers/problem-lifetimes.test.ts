@@ -82,7 +82,7 @@ test("the remedy for a crash loop names the rollback for a day after an update",
   };
   await deploy(serving.client, stackOf("shop", [serviceOf("shop", "web", { replicas: 1, image: "web:v2" })]));
   serving.backend.run(20_000);
-  expect(await crash()).toContain("roll back: davit service rollback shop_web");
+  expect(await crash()).toContain("roll back: `davit service rollback shop_web`");
   serving.backend.model.nowMs += DAY_MS;
   expect(await crash()).not.toContain("rollback");
 });

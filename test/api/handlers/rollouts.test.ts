@@ -184,7 +184,7 @@ describe("refused rollout requests", () => {
       expect((await refusal(client(path, { ref: "shop_web" }))).message).toContain("it is the first deployment");
     expect(await refusal(client("POST /v1/rollouts/{ref}/abort", { ref: "shop_web" }))).toMatchObject({
       message: expect.stringContaining("there is no earlier version"),
-      hint: "remove it: davit service rm shop_web",
+      hint: "remove it: `davit service rm shop_web`",
     });
   });
 

@@ -243,7 +243,7 @@ test("davit status prints each problem with its reason and a hint, and lists the
     "3 problems
 
     error: node n2 is lost
-      remedy: Start the host of n2, or run systemctl restart davit-agent on it. If it is gone for good, install a fresh system, and run davit node add --name n2 root@10.0.0.12
+      remedy: Start the host of n2, or run \`systemctl restart davit-agent\` on it. If it is gone for good, install a fresh system, and run davit node add --name n2 root@10.0.0.12
 
     error: service blog_db does not run
       reason: blog_db.1: 1 node is down; 1 node lacks label disk=ssd

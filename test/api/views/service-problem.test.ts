@@ -333,7 +333,7 @@ test("when a volume's data was deleted with its node, the hint suggests using th
   model.state.volumePin.set(id, pinFrom({ id, nodeIds: [], staleNodeIds: [n2], wasResetToEmpty: true }));
   model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: n2, snapshotAtMs: model.nowMs });
   model.run(12_000);
-  expect(problemIn(model)?.hint).toContain("run davit volume promote data (the second copy on n2");
+  expect(problemIn(model)?.hint).toContain("run `davit volume promote data` (the second copy on n2");
 });
 
 test("when the node with a service's data is confirmed dead, the hint suggests the volume replica with its age, and an empty volume as a last resort", () => {
@@ -344,12 +344,12 @@ test("when the node with a service's data is confirmed dead, the hint suggests t
   model.state.node.set(node.id, { ...node, confirmedDeadAtMs: model.nowMs });
   model.run(12_000);
   expect(problemIn(model)?.hint).toContain(
-    "run davit volume forget data (the services then start without their data: davit knows of no second copy",
+    "run `davit volume forget data` (the services then start without their data: davit knows of no second copy",
   );
   const [{ id } = expect.fail("no volume")] = model.state.volume.values();
   model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: asId("n2"), snapshotAtMs: model.nowMs - 180_000 });
   expect(problemIn(model)?.hint).toContain(
-    "run davit volume promote data (the second copy on n2, 3 min old). As a last resort, run davit volume forget data",
+    "run `davit volume promote data` (the second copy on n2, 3 min old). As a last resort, run `davit volume forget data`",
   );
 });
 
@@ -365,7 +365,7 @@ test("when a dead node has two volumes of a service, the hint names one command 
   const node = model.state.node.get("n1") ?? expect.fail("no node");
   model.state.node.set(node.id, { ...node, confirmedDeadAtMs: model.nowMs });
   model.run(12_000);
-  expect(problemIn(model)?.hint).toMatch(/Otherwise run davit volume forget data dumps \([^.]*$/);
+  expect(problemIn(model)?.hint).toMatch(/Otherwise run `davit volume forget data dumps` \([^.]*$/);
 });
 
 test("a service whose pushed image is missing is told to push it again", () => {

@@ -48,6 +48,6 @@ test("the only command for an installed coordinator that does not answer starts 
     socketPath: "/nonexistent/davit.sock",
   });
   await expect(client("GET /v1/health")).rejects.toMatchObject({
-    hint: "start the coordinator: sudo systemctl start davit",
+    hint: "start the coordinator: `sudo systemctl start davit`",
   });
 });

@@ -129,11 +129,11 @@ describe("tables", () => {
         .slice(1)
         .map((line) => line.split("20.10.24")[1]?.trim() ?? "");
     expect(messages({ version: "0.1.0", protocol: 2 })).toEqual([
-      "agent 0.1.0 (protocol 1), coordinator 0.1.0 (protocol 2): run davit upgrade",
+      "agent 0.1.0 (protocol 1), coordinator 0.1.0 (protocol 2): run `davit upgrade`",
       "",
-      "network: no nft; agent 0.1.0 (protocol 1), coordinator 0.1.0 (protocol 2): run davit upgrade",
+      "network: no nft; agent 0.1.0 (protocol 1), coordinator 0.1.0 (protocol 2): run `davit upgrade`",
     ]);
-    expect(messages({ version: "0.2.0", protocol: 2 })[1]).toBe("agent 0.1.0, coordinator 0.2.0: run davit upgrade");
+    expect(messages({ version: "0.2.0", protocol: 2 })[1]).toBe("agent 0.1.0, coordinator 0.2.0: run `davit upgrade`");
     nodes.splice(0, 3, nodeView("n1", { message: "its agent is too old", needsUpgrade: true }));
     expect(messages({ version: "0.2.0", protocol: 2 })).toEqual(["its agent is too old"]);
   });

@@ -121,6 +121,8 @@ test("if the coordinator's host is no node, a deployment that needs a manager sa
   const { startCoordinatorOn, deploy, nodesOf } = cluster();
   await startCoordinatorOn("another machine");
   const { warnings } = await deploy("proxy", "node.role == manager");
-  expect(warnings).toEqual(["proxy_app: no node meets 'node.role == manager': davit node update NODE --role manager"]);
+  expect(warnings).toEqual([
+    "proxy_app: no node meets 'node.role == manager': `davit node update NODE --role manager`",
+  ]);
   expect(nodesOf("proxy")).toEqual([]);
 });

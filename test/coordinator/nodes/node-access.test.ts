@@ -149,7 +149,7 @@ test.each([
   [
     "suggested if its SSH server answers there",
     "192.0.2.22",
-    "n2 now sends its packets from 192.0.2.22. To use this address, run davit node update n2 --address 192.0.2.22:2222",
+    "n2 now sends its packets from 192.0.2.22. To use this address, run `davit node update n2 --address 192.0.2.22:2222`",
   ],
   ["not suggested if it belongs to a router", "203.0.113.1", undefined],
 ])("when a lost node sends from a new address, that address is %s", async (_, source, expected) => {

@@ -127,7 +127,7 @@ describe("problems and their end", () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(80, serviceDown("web"));
     expect(notifier.delivered[0]?.message?.text).toBe(
-      "service web does not run\nSince: 2027-01-15 08:00 UTC\nReason: the reason\nRemedy: The remedy.\nLogs: davit service logs --since 2027-01-15T07:30:00Z web",
+      "service web does not run\nSince: 2027-01-15 08:00 UTC\nReason: the reason\nRemedy: The remedy.\nLogs: `davit service logs --since 2027-01-15T07:30:00Z web`",
     );
     await notifier.run(25 * HOUR, serviceDown("web"));
     await notifier.run(85);
@@ -210,7 +210,7 @@ describe("problems and their end", () => {
     };
     const many = Array.from({ length: 100 }, (_, index) => inStack("blog", `web${index}`));
     await notifier.run(2 * MINUTE, ...many, inStack("shop", "db"));
-    expect(notifier.delivered[0]?.message?.text).toMatch(/service shop_db does not run[^]*more: run davit status$/);
+    expect(notifier.delivered[0]?.message?.text).toMatch(/service shop_db does not run[^]*more: run `davit status`$/);
   });
 
   test("a notification about many long problems stays below the size limits, and says how many problems it omits", async () => {
@@ -224,7 +224,7 @@ describe("problems and their end", () => {
     expect(Buffer.byteLength(title + text)).toBeLessThanOrEqual(1_900);
     expect(Buffer.byteLength(JSON.stringify(notifier.delivered[0]?.message))).toBeLessThan(20_000);
     expect([text.isWellFormed(), problems.length + omittedProblems]).toEqual([true, 401]);
-    expect(text).toMatch(/- and \d+ more\n[^]*and \d+ more: run davit status$/);
+    expect(text).toMatch(/- and \d+ more\n[^]*and \d+ more: run `davit status`$/);
   });
 });
 

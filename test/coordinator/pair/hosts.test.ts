@@ -119,7 +119,7 @@ describe("forwarding", () => {
     expect(await (await asOwner("/v1/standby")).json()).toEqual(VIEW);
     expect(await (await asOwner("/v1/health")).json()).toMatchObject({
       status: 503,
-      hint: expect.stringMatching(/^on n1: sudo systemctl start davit\b.* on n2: sudo davit takeover$/),
+      hint: expect.stringMatching(/^on n1: `sudo systemctl start davit`.* on n2: `sudo davit takeover`$/),
     });
     const refused = await overTcp("/v1/standby");
     expect([refused.status, (await refused.text()).includes("n1")]).toEqual([503, false]);

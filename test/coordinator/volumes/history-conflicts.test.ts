@@ -223,7 +223,7 @@ test("the advice for two conflicting copies of a volume leads out of the conflic
   cluster.shop.world.state.volumePin.set(id, pinFrom({ id, nodeIds: [asId("n1"), asId("n2")], conflict }));
   cluster.disk("n1").entries.delete("data");
   await cluster.wait(RENEWAL_TURN_MS);
-  expect(cluster.view().hold?.hint).toContain("If no copy is left, run davit volume adopt data --node NODE");
+  expect(cluster.view().hold?.hint).toContain("If no copy is left, run `davit volume adopt data --node NODE`");
   await cluster.run(abandonVolumeData({ ref: "data", node: "n1", isConnected: () => true }));
   await cluster.run(scaleService({ ref: "shop_db", replicas: 1 }));
   expect(await cluster.write("new")).toEqual(["new"]);

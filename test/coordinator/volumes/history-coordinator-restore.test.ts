@@ -81,7 +81,7 @@ test("after a coordinator restore, a volume waits even for a node that the backu
   await expect(cluster.write("lost")).rejects.toThrow("the coordinator was restored, and n2 may have newer data");
   await cluster.run(confirmDead({ ref: "n2", isConnected: false }));
   expect(cluster.view().hold?.reason).toBe("newer data may be on n2");
-  expect(problemsOf(cluster).join()).toContain("If no copy is left, run davit volume adopt data --node NODE");
+  expect(problemsOf(cluster).join()).toContain("If no copy is left, run `davit volume adopt data --node NODE`");
 });
 
 test("a restored coordinator reports that a volume's last backup is in a repository that it does not know", async () => {
@@ -315,7 +315,7 @@ test("a coordinator restore cancels pending volume operations, and a volume is n
   expect([state.volumeTransfer.size, state.volumeBackup.get(id)]).toEqual([0, { id }]);
   expect(backupReadiness(cluster.worldOf(state), { id }, { ...run, kind: "backup" })).toEqual({
     kind: "wait",
-    reason: "the coordinator was restored, and n2 may have newer data (davit status says what to do)",
+    reason: "the coordinator was restored, and n2 may have newer data (`davit status` says what to do)",
   });
 });
 

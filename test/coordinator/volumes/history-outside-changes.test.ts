@@ -55,7 +55,7 @@ test("a volume's replaced data is no longer listed once it is deleted outside da
   for (const name of [replaced, "data"]) cluster.disk("n1").entries.delete(name);
   await cluster.wait(RENEWAL_TURN_MS);
   expect(() => cluster.view(replaced)).toThrow(replaced);
-  expect(problemsOf(cluster)[0]).toContain("davit volume restore data --node n1 (if /mnt has a backup)");
+  expect(problemsOf(cluster)[0]).toContain("`davit volume restore data --node n1` (if /mnt has a backup)");
 });
 
 test("when a volume's data was deleted from its node, the reported problem suggests promoting the volume replica, which brings the data back", async () => {
@@ -63,7 +63,7 @@ test("when a volume's data was deleted from its node, the reported problem sugge
   cluster.disk("n1").entries.delete("data");
   await cluster.wait(RENEWAL_TURN_MS);
   expect(problemsOf(cluster)[0]).toMatch(
-    /^volume_data_missing: To go on, run davit volume promote data \(the second copy on n2/,
+    /^volume_data_missing: To go on, run `davit volume promote data` \(the second copy on n2/,
   );
   await promote(cluster);
   expect(await cluster.write("b")).toEqual(["a", "b"]);
@@ -219,7 +219,7 @@ test("when Docker has recreated a volume, the volume's data is reported as missi
   await scale(cluster, 0);
   recreate(cluster, "n1");
   await cluster.wait(RENEWAL_TURN_MS);
-  expect(problemsOf(cluster)[0]).toContain("volume_data_missing: To go on, run davit volume promote data");
+  expect(problemsOf(cluster)[0]).toContain("volume_data_missing: To go on, run `davit volume promote data`");
   await promote(cluster);
   await scale(cluster, 1);
   expect(await cluster.write("b")).toEqual(["a", "b"]);

@@ -76,7 +76,7 @@ describe("filters", () => {
       "a node whose agent is outdated",
       (world, id) => world.useOldAgent(id),
       template(),
-      "has an agent older than 0.6.0: run davit upgrade",
+      "has an agent older than 0.6.0: run `davit upgrade`",
     ],
     ["a node with too few processors", () => undefined, reserving(4.5), "lacks 4.5 CPUs free"],
     ["a node with too little memory", () => undefined, reserving(0, 2 ** 40), "lacks 1048576 MiB of memory free"],
@@ -188,7 +188,7 @@ describe("filters", () => {
 
   test("in a cluster without nodes, a waiting task's reason says how to add a node", () => {
     expect(reason(tryPlace(new WorldModel(), template()))).toBe(
-      "there are no nodes; add one with davit node add user@host",
+      "there are no nodes; add one with `davit node add user@host`",
     );
   });
 

@@ -88,7 +88,7 @@ class Scene {
 
 describe("placement", () => {
   test.each([
-    [{}, "has no working watchdog for on_lease_lost: stop (its agent has none: run davit upgrade)"],
+    [{}, "has no working watchdog for on_lease_lost: stop (its agent has none: run `davit upgrade`)"],
     [{ watchdog: { problem: "it does not run" } }, "has no working watchdog for on_lease_lost: stop (it does not run)"],
   ])("a task with a lease waits for a node with a working watchdog, and says why (%j)", (facts, reason) => {
     const scene = new Scene(1);
@@ -220,7 +220,7 @@ describe("a deployment", () => {
     const warnings = (hasStandby: boolean): readonly string[] =>
       deploy(new Scene().world.state, { ...commandContext(1), hasStandby }).result.warnings;
     expect(warnings(false)).toEqual([
-      "shop_db: its tasks stop when no coordinator runs for 30 s, and the coordinator has no standby: davit standby add NODE",
+      "shop_db: its tasks stop when no coordinator runs for 30 s, and the coordinator has no standby: `davit standby add NODE`",
     ]);
     expect(warnings(true)).toEqual([]);
   });

@@ -37,7 +37,7 @@ test("new tasks avoid an outdated agent, and say why if there is no other node",
   world.useOldAgent(world.node("n1"));
   world.deploy("app", ONE, template());
   world.run(12_000);
-  expect(world.live("app")[0]?.waitReason).toContain("has an agent older than 0.6.0: run davit upgrade");
+  expect(world.live("app")[0]?.waitReason).toContain("has an agent older than 0.6.0: run `davit upgrade`");
   const other = world.node("n2");
   world.useOldAgent(other, PREVIOUS_RELEASE.protocol);
   world.run(12_000);

@@ -134,7 +134,7 @@ test("when a volume's replaced data is on a removed node, the suggested remedy i
   const replaced = { volume: "data", at: day(0) };
   const volume: VolumeView = { ...VOLUME, name: "data.replaced-1", removedNodes: ["n9"], replaced, services: [] };
   const [problem] = problemsIn({ volumes: [volume] });
-  expect(problem?.remedy).toContain("run davit volume rm data.replaced-1 --keep-data");
+  expect(problem?.remedy).toContain("run `davit volume rm data.replaced-1 --keep-data`");
 });
 
 test("each failure of a volume is reported as a separate problem with its own ID, under the volume's stack", () => {
@@ -252,7 +252,7 @@ test.each([
   [{ kind: "jump_host_unreachable" }, undefined],
 ] as const)("for a lost node with the failure %j, the only suggested command is %s", (connectionFailure, command) => {
   const [problem] = problemsIn({ nodes: [nodeView("n1", { presence: "lost", connectionFailure })] });
-  expect(problem?.remedy.match(/davit .*/)?.[0]).toBe(command);
+  expect(problem?.remedy.match(/(?<=`)davit [^`]*/)?.[0]).toBe(command);
 });
 
 test.each([

@@ -76,7 +76,7 @@ describe("a coordinator that starts from a backup", () => {
     const adoption = startedWith(now, backup, adoptRunningTasks(backup, reports, commandContext(now.nowMs, "restore")));
     const versions = [...adoption.world.state.serviceVersion.values()];
     expect(versions.find(({ spec }) => spec.name === "web")?.spec.template.networks).toHaveLength(1);
-    expect(adoption.notes.join("\n")).toContain("davit node invite pi3 --site shop. That replaces its containers");
+    expect(adoption.notes.join("\n")).toContain("`davit node invite pi3 --site shop`. That replaces its containers");
     expectUntouched(now, adoption);
   });
 
@@ -295,8 +295,8 @@ describe("a coordinator that starts from a backup", () => {
     now.state.node.delete("n1");
     const { notes } = restored(now, backup);
     expect(notes).toEqual([
-      expect.stringMatching(/^n1 was removed after the backup was made. Remove it again: davit node rm --force n1$/),
-      expect.stringMatching(/^n3 .* joined after the backup was made\. Add it again: davit node add root@/),
+      expect.stringMatching(/^n1 was removed after the backup was made. Remove it again: `davit node rm --force n1`$/),
+      expect.stringMatching(/^n3 .* joined after the backup was made\. Add it again: `davit node add root@/),
     ]);
   });
 });

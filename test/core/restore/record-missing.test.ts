@@ -101,7 +101,7 @@ describe("services after a restore", () => {
     expect(lacking(world)).toEqual([
       "lacks changes to the stack shop: the sleeping service shop_api (shop.test) is missing; the job or service shop_report is missing; the job shop_seed is missing",
     ]);
-    expect(notes.join()).toContain("shop_seed is missing. Deploy the stack again: davit deploy --name shop");
+    expect(notes.join()).toContain("shop_seed is missing. Deploy the stack again: `davit deploy --name shop`");
     deploy(world, web("web:v1", "blog"));
     apply(world, deployPartOfStack(stackOf("shop", [sleeper()])));
     expect(lacking(world)).toEqual([expect.stringMatching(/shop: the job or service shop_report/)]);
@@ -372,7 +372,7 @@ describe("confined tokens after a restore", () => {
     deploy(now, web("app:1"));
     const reports = new Map([...reportsOf(now.state)].map(([id, { imagePushes: _pushes, ...report }]) => [id, report]));
     const { world } = restore(now, backup, [], reports);
-    const hint = "push the same image with davit image push --stack shop IMAGE";
+    const hint = "push the same image with `davit image push --stack shop IMAGE`";
     expect(() => deployAsToken(world, web("app:1"))).toThrow(expect.objectContaining({ hint }));
     push(world, "app:1", "a", "shop");
     deployAsToken(world, web("app:1"));
@@ -499,7 +499,7 @@ test("the restore and the status name the tokens that may have been revoked afte
   add(world, "revoked", { revokedAtMs: 1 });
   add(world, "expired", { expiresAtMs: world.nowMs });
   const { world: restored, notes } = restore(world, copyState(world.state));
-  expect(notes.join()).toContain("revoked them since: ann, ci. Revoke those again with davit token revoke NAME");
+  expect(notes.join()).toContain("revoked them since: ann, ci. Revoke those again with `davit token revoke NAME`");
   restored.state.userToken.delete("revoked");
   restored.state.userToken.delete("expired");
   add(restored, "new", { createdAtMs: world.nowMs + 1 });

@@ -90,7 +90,7 @@ test("a version that answers 500 causes a notification, whose remedy brings the 
     return messages.includes("answers with errors at site.test/");
   });
   expect(messages).not.toContain("and 1 more");
-  const [, remedy = ""] = /undo the update with davit ([\w ]+)/.exec(messages) ?? [];
+  const [, remedy = ""] = /undo the update with `davit ([\w ]+)/.exec(messages) ?? [];
   await coordinator.must(remedy.split(" "));
   expect(await statusAt("n2")).toBe(200);
   expect(await coordinator.must(["status"])).not.toContain("answers with errors");

@@ -74,7 +74,7 @@ test.concurrent("the newest docker deploys a stack, and only a changed secret or
   await deploy("two", "second");
   const files = ["/run/secrets/key", "/www/page"];
   expect(await cluster.coordinator.must(["service", "exec", "shop_web", "cat", ...files])).toBe("twosecond");
-  await expect(docker("ps")).rejects.toThrow("use davit ps");
+  await expect(docker("ps")).rejects.toThrow("use `davit ps`");
   await docker("stack rm shop");
   for (const noun of ["secret", "config", "network"])
     expect(await docker(`${noun} ls --quiet --filter label=com.docker.stack.namespace=shop`)).toBe("");

@@ -171,7 +171,7 @@ test("a volume moves without data loss while its service writes to it, and the m
   const containers = await lab.on(first, "docker ps -q");
   await lab.on(home, `docker volume create moved_logs && echo leftover > ${logs}/other`);
   const refused = await shell(`$davit volume move moved_data ${home} --detach`);
-  expect(refused.stderr).toContain("run docker volume rm moved_logs on that node");
+  expect(refused.stderr).toContain("run `docker volume rm moved_logs` on that node");
   expect([refused.exitCode === 0, await lab.on(first, "docker ps -q")]).toEqual([false, containers]);
   await lab.on(home, "docker volume rm moved_logs");
   expect(await mustShell(`$davit volume move moved_data ${home} 2>&1`)).toContain(

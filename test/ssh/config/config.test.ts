@@ -73,7 +73,7 @@ describe("~/.ssh/config", () => {
     expect(resolved.identities).toEqual(["-----BEGIN PRIVATE KEY-----\none\n", "ssh-rsa AAAA two"]);
     expect(resolved.identitiesOnly).toBe(true);
     expect(resolved.skippedKeyMessages).toEqual([
-      `${home}/.ssh/two has a passphrase: load it into ssh-agent (ssh-add ${home}/.ssh/two)`,
+      `${home}/.ssh/two has a passphrase: load it into ssh-agent (\`ssh-add ${home}/.ssh/two\`)`,
     ]);
   });
 

@@ -31,7 +31,7 @@ describe("preflight checks", () => {
       'LISTEN 0 4096 127.0.0.1:443 0.0.0.0:* users:(("docker-proxy",pid=9,fd=4))',
     ];
     const message =
-      "nginx has port 80 and a container (see docker ps) has port 443, so this host will serve no HTTP routes";
+      "nginx has port 80 and a container (see `docker ps`) has port 443, so this host will serve no HTTP routes";
     expect(checkPreflight(factsOf({ "web-servers": sockets.join("\n") }), context)).toMatchObject([
       { where: "ingress", isBlocking: false, message },
     ]);

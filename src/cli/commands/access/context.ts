@@ -108,7 +108,7 @@ const contextUse = buildCommand<Record<never, never>, [string], CliContext>({
   parameters: {
     positional: singleRefArgument(
       "NAME",
-      `name of a context; ${DEFAULT_CONTEXT} is the cluster of \`davit init\`, or else the coordinator on this machine`,
+      `name of a context; ${DEFAULT_CONTEXT} is the cluster of davit init, or else the coordinator on this machine`,
       contextNames,
     ),
     flags: {},

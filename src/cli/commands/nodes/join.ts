@@ -57,7 +57,7 @@ export const join = buildCommand<{ readonly takeOver: boolean }, [string], CliCo
       "Checks this machine, installs Docker if it is missing, and installs this binary as davit's agent. The machine needs an SSH server, but no open port: it connects to the cluster's gateways with SSH and WireGuard (UDP). After a failure, run the same command again: it continues where it stopped.",
   },
   parameters: {
-    positional: singleRefArgument("TOKEN", "the token from `davit node invite`, or - to read it from standard input"),
+    positional: singleRefArgument("TOKEN", "the token from davit node invite, or - to read it from standard input"),
     flags: {
       takeOver: booleanFlag("leave an old davit cluster: deletes the containers of that cluster, keeps the volumes"),
     },

@@ -34,7 +34,7 @@ export const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
       address: stringFlag("HOST[:PORT]", "new SSH address of the node"),
       hostKey: stringFlag(
         "SHA256:…",
-        "accept the new SSH host key with this fingerprint, as `ssh-keygen -lf` prints it on the host",
+        "accept the new SSH host key with this fingerprint, as ssh-keygen -lf prints it on the host",
       ),
       name: stringFlag("NAME", "its new name"),
       role: {

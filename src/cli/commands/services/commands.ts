@@ -276,7 +276,7 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
     positional: singleServiceArgument("change", "SERVICE", "name, ID or start of the ID"),
     flags: {
       ...WAIT_FLAGS,
-      to: parsedFlag("N", ordinalParser("a version"), "number of the version (`davit rollout history` lists them)"),
+      to: parsedFlag("N", ordinalParser("a version"), "number of the version (davit rollout history lists them)"),
       yes: YES_FLAG,
     },
     aliases: { y: "yes" },

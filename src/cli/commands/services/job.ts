@@ -172,7 +172,7 @@ const jobLogs = buildCommand<JobLogFlags, [string], CliContext>({
     positional: singleServiceArgument("read", "JOB", "name, ID or start of the ID", completeJobNames),
     flags: {
       ...LOG_FLAGS,
-      run: parsedFlag("N", ordinalParser("a run"), "the run's number (`davit job history`)"),
+      run: parsedFlag("N", ordinalParser("a run"), "the run's number (davit job history)"),
     },
   },
   async func(flags, ref) {

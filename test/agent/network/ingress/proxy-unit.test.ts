@@ -11,7 +11,7 @@ const NOT_EXECUTABLE = "/usr/bin/env: '/usr/sbin/haproxy': Permission denied";
 test.each([
   ["HAProxy's last alert", `[ALERT]    (1) : earlier\n${ALERT}\n${FAILED}\n`, ALERT],
   ["why HAProxy cannot be run", `${NOT_EXECUTABLE}\n${FAILED}\n`, NOT_EXECUTABLE],
-  ["where to look, if no reason is logged", `${FAILED}\n`, "see journalctl -u davit-ingress.service on the host"],
+  ["where to look, if no reason is logged", `${FAILED}\n`, "see `journalctl -u davit-ingress.service` on the host"],
 ])("a failed start of the proxy names %s", async (_, journal, reason) => {
   const proxy = new FakeProxy(new MemoryFiles());
   proxy.startFails = "";

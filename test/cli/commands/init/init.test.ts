@@ -51,7 +51,7 @@ test.each<readonly [string, readonly Host[], RegExp]>([
   ["a stopped coordinator", [a, { ...b, hasCoordinator: true }], /^b: .*systemctl start davit/],
   ["a node without its coordinator", [a, node("b")], /^b: .*list its coordinator's host too/],
   ["a newer cluster", [node("a", { version: "0.10.0" })], /install davit 0.10.0 on this machine/],
-  ["a fresh host in the place of a node", [node("a", {}), c], /^c: .*node add --name c c$/],
+  ["a fresh host in the place of a node", [node("a", {}), c], /^c: .*node add --name c c`$/],
 ])("init refuses %s", (_what, hosts, problem) => {
   expect(planOf(hosts).problems).toMatch(problem);
 });
@@ -109,7 +109,7 @@ test.each([
 test("init names the command that adds a missing standby to the context", () => {
   const [env, plan] = [emptyHome(), planOf([node("a", {})])];
   saveContext(env, "default", [a], {});
-  expect(missingCoordinatorWarning(env, "default", plan)).toMatch(/coordinator on b[^]*davit init a admin@b$/);
+  expect(missingCoordinatorWarning(env, "default", plan)).toMatch(/coordinator on b[^]*davit init a admin@b`$/);
   saveContext(env, "default", [b], {});
   expect(missingCoordinatorWarning(env, "default", plan)).toBeUndefined();
 });

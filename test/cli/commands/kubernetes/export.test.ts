@@ -105,7 +105,7 @@ describe("exported files", () => {
   test("`davit export --output` writes one file per manifest and one for the export's notes, and can overwrite files from an earlier export", async () => {
     const folder = folderWith();
     const { code, stdout } = await run(folder, "--kubernetes", "--output", "out/k8s");
-    expect({ code, stdout }).toEqual({ code: 0, stdout: "wrote 3 manifests. Next: kubectl apply -f out/k8s\n" });
+    expect({ code, stdout }).toEqual({ code: 0, stdout: "wrote 3 manifests. Next: `kubectl apply -f out/k8s`\n" });
     const files = readdirSync(join(folder, "out/k8s"));
     expect(files.sort()).toEqual([
       "deployment-web.yaml",

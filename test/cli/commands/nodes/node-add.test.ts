@@ -378,6 +378,6 @@ describe("SSH keys with a passphrase", () => {
     const { path } = await createEncryptedKey("ed25519");
     const { cli } = await createFixtureRequiringKey({});
     expect(await cli.run("node", "add", "--identity", path, "root@n1")).toBe(1);
-    expect(cli.stderr).toContain(`${path} has a passphrase: load it into ssh-agent (ssh-add ${path})`);
+    expect(cli.stderr).toContain(`${path} has a passphrase: load it into ssh-agent (\`ssh-add ${path}\`)`);
   });
 });

@@ -15,7 +15,7 @@ import { localFolder } from "#test/cli/local-project.ts";
 import { BackedUpCluster, on, shopServices } from "#test/fakes/backed-up-cluster.ts";
 import { WaitingHarness } from "#test/remedies/owner.ts";
 
-const ADVICE = /davit stack rollback shop --data returns the code and the data to .* UTC; later writes leave/;
+const ADVICE = /davit stack rollback shop --data`? returns the code and the data to .* UTC; later writes leave/;
 const UNDO = "rollback --data --yes";
 const FOLDER = on("n2", "/srv/files:/files");
 const PAUSES = { deploy: { update_config: { failure_action: "pause" } } };

@@ -168,7 +168,7 @@ describe("davit upgrade", () => {
   });
 
   const obstacles: readonly (readonly [string, (machine: CoordinatorMachine) => void, string])[] = [
-    ["a coordinator in a terminal", (machine) => (machine.unit = ""), "was started with `davit up --listen off`"],
+    ["a coordinator in a terminal", (machine) => (machine.unit = ""), "was started with davit up --listen off"],
     ["a binary of a Debian package", (machine) => (machine.package = "davit"), "belongs to the Debian package davit"],
     ["a full disk", (machine) => (machine.freeKib = 1_000), "1 MiB free"],
   ];

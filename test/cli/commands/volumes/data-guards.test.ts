@@ -105,7 +105,7 @@ test("no client brings back replaced data alone while its services run, and the 
   for (const dryRun of [false, true])
     await expect(
       clientAs("davit dashboard")("POST /v1/volumes/{ref}/use", { ref: REPLACED, dryRun, body: { node: "n2" } }),
-    ).rejects.toMatchObject({ code: "conflict", hint: `run ${command}` });
+    ).rejects.toMatchObject({ code: "conflict", hint: `run \`${command}\`` });
   const cli = new Harness({ client });
   await cli.run("volume", "use", REPLACED, "--detach");
   expect(cli.stderr).toContain(command);

@@ -65,8 +65,8 @@ test("the recovery advice for a lost volume lists the newest data first, and say
   const volume = { ...(await client("GET /v1/volumes/{ref}", { ref: "shop_data" })), oldOn: ["n2", "n3"], lastUsed };
   const adviceFor = (repository: string) =>
     recoveryAdvice({ ...volume, backup: { repository, lastAt: early } }, () => 0);
-  expect(adviceFor("n2:/srv")).toMatch(/--node n3 .*newer than the backup.* volume restore .*--node n2 /);
-  expect(adviceFor("n1:/srv")).toMatch(/--node n3 .*--node n2 .* volume restore .*but it is on n1 too/);
+  expect(adviceFor("n2:/srv")).toMatch(/--node n3` .*newer than the backup.* volume restore .*--node n2` /);
+  expect(adviceFor("n1:/srv")).toMatch(/--node n3` .*--node n2` .* volume restore .*but it is on n1 too/);
   expect(adviceFor("/srv")).toContain("if /srv is a share that NODE has too");
 });
 
@@ -83,7 +83,7 @@ test("both the hint for a lost volume and `volume promote` say when the backup i
     state.volumeBackup.set(id, { id, repository: "n2:/srv", lastBackup });
     backend.run(1_000);
     const volume = await client("GET /v1/volumes/{ref}", { ref: "shop_data" });
-    expect(recoveryAdvice(volume, () => 0)).toContain(`run davit volume ${first} shop_data`);
+    expect(recoveryAdvice(volume, () => 0)).toContain(`run \`davit volume ${first} shop_data`);
     await cli.run("volume", "promote", "shop_data");
     expect(cli.stderr.includes("To use it instead: davit volume restore shop_data")).toBe(first === "restore");
   }
@@ -115,13 +115,13 @@ test("`volume promote` warns if the second copy is empty, and the advice names i
   await cli.run("volume", "promote", "shop_data");
   expect(cli.stderr).toContain("danger: the copy of shop_data on n2 is EMPTY");
   const volume = await client("GET /v1/volumes/{ref}", { ref: id });
-  expect(recoveryAdvice(volume, () => 0)).toMatch(/^run davit volume restore .*volume promote .*but it is empty/);
+  expect(recoveryAdvice(volume, () => 0)).toMatch(/^run `davit volume restore .*volume promote .*but it is empty/);
 });
 
 test("the advice for a lost volume names its replaced data before an empty volume, unless that data's node is down", async () => {
   const { backend, client } = await serveShopWithReplacedData();
   const advice = async () => recoveryAdvice(await client("GET /v1/volumes/{ref}", { ref: "shop_data" }), () => 0);
-  expect(await advice()).toMatch(/volume use shop_data.replaced-1 \(old data on n2.*volume forget/);
+  expect(await advice()).toMatch(/volume use shop_data.replaced-1` \(old data on n2.*volume forget/);
   const { nodeStatus } = backend.model.state;
   nodeStatus.set(N2, { ...(nodeStatus.get(N2) ?? expect.fail("no status")), lastSeenAtMs: backend.model.nowMs });
   expect(await advice()).not.toContain("replaced");
@@ -188,8 +188,8 @@ test("the advice for an old copy is an import if its node lacks another volume o
   const volume = { ...(await client("GET /v1/volumes/{ref}", { ref: id })), oldCopyWrites: [{ node: "n2" }] };
   const remedyWith = (oldOn: readonly string[]) =>
     volumeProblems(volume, () => 0, [volume, { ...volume, id: asId("logs"), oldOn }])[0]?.remedy;
-  expect(remedyWith(["n2"])).toContain("To go back to it, run davit volume use shop_data --node n2");
-  expect(remedyWith([])).toContain("To go back to it, run davit volume import shop_data");
+  expect(remedyWith(["n2"])).toContain("To go back to it, run `davit volume use shop_data --node n2`");
+  expect(remedyWith([])).toContain("To go back to it, run `davit volume import shop_data");
 });
 
 test.each([

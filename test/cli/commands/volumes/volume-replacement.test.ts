@@ -195,7 +195,7 @@ test("the advice for one of several volumes of a service promotes them all befor
   state.volumeReplica.set(id, { id, volumeIds, nodeId: N2, snapshotAtMs: nowMs - 1 });
   state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup: { atMs: nowMs, snapshot: "a", bytes: 1 } });
   expect(recoveryAdvice(await client("GET /v1/volumes/{ref}", { ref: id }), () => 0)).toMatch(
-    /^run davit volume promote shop_data and then davit volume restore shop_data \(/,
+    /^run `davit volume promote shop_data` and then `davit volume restore shop_data` \(/,
   );
 });
 
@@ -214,7 +214,7 @@ test("the advice for a missing second copy names the service's other volume if t
   await mountLogsToo(client);
   const logs = { ...(await client("GET /v1/volumes/{ref}", { ref: "shop_logs" })), noCopyReason: "old data" };
   const [problem] = volumeProblems(logs, () => 0, await client("GET /v1/volumes"));
-  expect(problem?.remedy).toContain("davit volume prune shop_data,");
+  expect(problem?.remedy).toContain("`davit volume prune shop_data`,");
 });
 
 test("a move to the node that has the volume's backups warns", async () => {

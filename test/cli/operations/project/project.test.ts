@@ -68,7 +68,7 @@ describe("finding the stack", () => {
     expect((await davit("stats --no-stream")).stderr).toContain("hint: use --once");
     expect((await davit("deploy --scale=web=2")).stderr).toContain("does not support --scale");
     expect(() => readUpOptions(["-d", "--build"], {})).toThrow(
-      expect.objectContaining({ hint: "to start a Compose file, run davit deploy -d --build" }),
+      expect.objectContaining({ hint: "to start a Compose file, run `davit deploy -d --build`" }),
     );
   });
 });
@@ -208,7 +208,7 @@ describe("davit deploy SERVICE", () => {
     expect(result).toMatchObject({
       code: 0,
       stderr:
-        "warning: shop_web depends on shop_db, which is not deployed; to deploy both, run 'davit deploy' without service names\n",
+        "warning: shop_web depends on shop_db, which is not deployed; to deploy both, run davit deploy without service names\n",
     });
     expect((await davit("deploy wep")).stderr).toContain("no service 'wep'; did you mean web?");
     writeFileSync(join(cwd, "compose.yaml"), "services: { api: { image: api:v1, ports: ['8080:80'] } }");

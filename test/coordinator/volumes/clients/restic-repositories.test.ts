@@ -81,7 +81,7 @@ test("a repository uses format version 2 only if every node's restic can read th
 });
 
 test("if dnf cannot install restic, the error names EPEL", async () => {
-  await expect(installRestic(hostWith({}), "n1")).rejects.toThrow("dnf install epel-release on n1");
+  await expect(installRestic(hostWith({}), "n1")).rejects.toThrow("`dnf install epel-release` on n1");
 });
 
 test("listing snapshots gives up on a server that does not answer, although restic would go on trying", async () => {

@@ -35,7 +35,7 @@ describe("a stack's turn", () => {
   test("waits for a silent node for a limited time, and fails at once if the node is lost, too old or removed", () => {
     const cluster = shop();
     cluster.useOldAgent(N1);
-    expect(planOf(cluster)).toEqual({ kind: "fail", reason: "the agent of n1 is too old: run davit upgrade" });
+    expect(planOf(cluster)).toEqual({ kind: "fail", reason: "the agent of n1 is too old: run `davit upgrade`" });
     cluster.presence.delete(N1);
     expect([planOf(cluster).kind, planOf(cluster, false).kind]).toEqual(["wait", "fail"]);
     cluster.lose(N1);

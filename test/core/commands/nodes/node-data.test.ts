@@ -20,7 +20,7 @@ describe("removal of a node that has volume data", () => {
     expect(volumesOnlyOn(shop.world.state, shop.dataNode).map(({ name }) => name)).toEqual(["data"]);
     expect(shop.remove(shop.dataNode)).toEqual(["data"]);
     expect(shop.place).toBe(
-      `volume data: its data is on ${shop.dataNode}, which was removed; 'davit node add' brings the host back, 'davit status' shows the ways to go on without it`,
+      `volume data: its data is on ${shop.dataNode}, which was removed; \`davit node add\` brings the host back, \`davit status\` shows the ways to go on without it`,
     );
     expect(shop.world.state.removedNode.get(shop.dataNode)).toMatchObject({ name: shop.dataNode, cleanup: {} });
   });
@@ -120,7 +120,7 @@ describe("volume forget", () => {
     expect(() => shop.forget()).toThrow(
       expect.objectContaining({
         message: `cannot forget the data of data: shop_db.1 uses it on ${shop.dataNode}`,
-        hint: `stop it first: davit service scale shop_db=0, or davit node drain ${shop.dataNode}`,
+        hint: `stop it first: \`davit service scale shop_db=0\`, or \`davit node drain ${shop.dataNode}\``,
       }),
     );
   });

@@ -35,7 +35,7 @@ function finish(model: BackedUpCluster): BackedUpCluster {
 
 describe("refusals", () => {
   test.each<[string, (model: BackedUpCluster) => unknown, string]>([
-    ["the backups have ended", (model) => model.apply(endBackups()), "only a cluster with davit backup --to"],
+    ["the backups have ended", (model) => model.apply(endBackups()), "only a cluster with `davit backup --to`"],
     ["the cluster has another repository", (model) => model.setBackup({ repository: "/mnt/new" }), "is in /mnt/nas"],
     ["the node of the data is lost", (model) => model.lose(N1), "n1 is lost"],
     ["the node of a task is lost", (model) => model.presence.set(N2, "lost"), "n2 does not answer"],

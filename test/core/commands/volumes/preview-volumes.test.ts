@@ -81,7 +81,7 @@ test("`stack rm --volumes` keeps a volume from before a preview, also after the 
     const { shop } = await movedPreview(false);
     if (hasExpired) shop.run(removeExpiredPreview("shop"));
     const { warnings } = shop.run(removeStack({ name: "shop", volumes: true }));
-    expect(warnings).toContain("to delete the data from before the preview, run davit volume rm data");
+    expect(warnings).toContain("to delete the data from before the preview, run `davit volume rm data`");
     expect([shop.world.state.volume.size, shop.world.state.volumeDeletion.size]).toEqual([1, 0]);
   }
 });

@@ -100,7 +100,7 @@ describe("per-replica volumes", () => {
     const { volumeNodes } = shop;
     const { warnings } = shop.run(deployStack(stack(1)));
     expect(warnings).toEqual([
-      "shop_db: shop_data.2, shop_data.3 keep their data for when you scale up again; davit volume rm deletes it",
+      "shop_db: shop_data.2, shop_data.3 keep their data for when you scale up again; `davit volume rm` deletes it",
     ]);
     expect(shop.volumeNodes).toEqual(volumeNodes);
     shop.run(scaleService({ ref: "shop_db", replicas: 2 }));

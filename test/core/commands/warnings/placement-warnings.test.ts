@@ -62,7 +62,7 @@ describe("placement warnings", () => {
 
   test("a deploy warns of a generic resource that no node has, and shows the command that adds it", () => {
     expect(warningsFor({}, { generic: { gpu: 2 } })).toEqual([
-      "shop_web: no node has 2 gpu: davit node update NODE --generic gpu=2",
+      "shop_web: no node has 2 gpu: `davit node update NODE --generic gpu=2`",
     ]);
   });
 
