@@ -11,6 +11,7 @@ export const SENTENCE_READERS: readonly string[] = [
   // These change only how something is shown, or match the names of commands.
   "src/cli/commands/services/ps.ts",
   "src/core/confinement/hidden-texts.ts",
+  "src/dashboard/model/remedy-commands.ts",
   "src/dashboard/page/pages/tasks.tsx",
   "src/docker-api/api.ts",
   // These read a marker that davit writes only for them.

@@ -87,7 +87,7 @@ test("a program is warned of a mounted folder that its user cannot write to", ()
   const volume = { kind: "volume", volume: "a", target: "/data", readOnly: false } as const;
   const bind = { kind: "bind", source: "/v", target: "/data", readOnly: false } as const;
   const folder = { path: "/v", uid: 0, gid: 0, mode: 0o755 };
-  expect(writeWarning(volume, folder, 7)).toContain("run 'chown -R 7:7 /v'");
+  expect(writeWarning(volume, folder, 7)).toContain("run `chown -R 7:7 /v`");
   expect(writeWarning(bind, folder, 7)).toContain("let the user 7 write to /v");
   expect(writeWarning({ ...volume, readOnly: true }, folder, 7)).toBeUndefined();
   for (const writable of [{ uid: 7 }, { gid: 7, mode: 0o775 }, { mode: 0o777 }])

@@ -20,9 +20,9 @@ test.each([
   expect(commandsOf(message)).toEqual(commands);
 });
 
-test("a quoted value of any characters stays inside its command", () => {
-  const value = fc.string({ unit: fc.constantFrom(..."a `'\"\\[]$.,") });
-  fc.assert(
+test("a quoted value of any characters stays inside its command", async () => {
+  const value = fc.string({ unit: fc.constantFrom(..."a `'\"\\[]$.,".split("")) });
+  await fc.assert(
     fc.property(value, value, (first, second) => {
       const commands = [first, second].map((name) => `davit token revoke ${quoteWord(name)}`);
       expect(commandsOf(`run \`${commands[0]}\`, or else \`${commands[1]}\`.`)).toEqual(commands);
@@ -30,9 +30,9 @@ test("a quoted value of any characters stays inside its command", () => {
   );
 });
 
-test("the parts of any text give that text again", () => {
-  fc.assert(
-    fc.property(fc.string({ unit: fc.constantFrom(..."a `'\"\\[]\n") }), (message) => {
+test("the parts of any text give that text again", async () => {
+  await fc.assert(
+    fc.property(fc.string({ unit: fc.constantFrom(..."a `'\"\\[]\n".split("")) }), (message) => {
       const parts = splitAtCommands(message).map(({ kind, text }) => (kind === "command" ? `\`${text}\`` : text));
       expect(parts.join("")).toBe(message);
     }),

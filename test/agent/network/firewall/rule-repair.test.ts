@@ -141,7 +141,7 @@ describe("repair of rules and settings that other programs remove", () => {
     host.linksWithoutForwarding = new Set(["eth0", "eth1.7"]);
     await part.apply(viewOf([]));
     expect(host.linksWithoutForwarding.size).toBe(2);
-    expect(part.fatalError).toContain("'sysctl -w net.ipv4.conf.eth0.forwarding=1 net.ipv4.conf.eth1/7.forwarding=1'");
+    expect(part.fatalError).toContain("`sysctl -w net.ipv4.conf.eth0.forwarding=1 net.ipv4.conf.eth1/7.forwarding=1`");
     host.linksWithoutForwarding.clear();
     await part.apply(viewOf([]));
     expect(part.fatalError).toBeUndefined();
