@@ -190,7 +190,7 @@ test("a volume import keeps the data that it replaces as a separate volume on th
   const kept = [...volume.values()].filter(({ originalName }) => originalName === "data");
   expect(kept.map(({ id }) => listsOf(volumePin.get(id))?.nodeIds)).toEqual([[shop.dataNode]]);
   expect(story.events.at(-1)).toContain(
-    `its old data stays as volume ${kept[0]?.name} until you run \`davit volume prune`,
+    `its old data stays as volume ${kept[0]?.name} until you run \`davit volume prune ${kept[0]?.name}\``,
   );
 });
 

@@ -250,7 +250,7 @@ async function receiveVolume(
   checkRecordVersion(`volume ${requestedVolume.name}`, requestedVolume, ifMatch);
   const input: ImportInput = { ...location, ref: requestedVolume.id, worldOf: createWorldBuilder(backend) };
   const { volume, node } = resolveImportTarget(backend.world().state, input);
-  checkNoRestore(backend.world().state, volume, node.id, `cannot import ${volume.name}`);
+  checkNoRestore(backend.world().state, volume, `cannot import ${volume.name}`, node.id);
   checkNotPaused(backend.world().state, { volume, node }, `cannot import ${volume.name}`);
   checkNoOtherData(backend.world().state, { volume, node }, `cannot import ${volume.name}`);
   if (upload.deletePrevious !== undefined)

@@ -234,13 +234,13 @@ function previousDataNote(state: State, volume: Volume, transfer: VolumeTransfer
   const label = from === undefined && !hasChangedNode ? "its old data" : `the old data on ${nodeName(state, to)}`;
   const hasPreviousData = replacedNodeId !== to && !isDataMissing(pinOf(state, volume.id));
   const expires = expiresWithPreview(volume);
-  const until = `until ${expires ? "the preview expires or " : ""}you run \`davit volume prune ${volume.name}\``;
+  const until = (pruned: string): string => `until ${expires ? "the preview expires or " : ""}you run \`davit volume prune ${pruned}\``;
   const notes = [
     ...(hasChangedNode && hasPreviousData ? [`its old data stays on ${nodeName(state, replacedNodeId)}`] : []),
     ...(from !== undefined && volumeReplicaOf(state, volume.id)?.nodeId === to
-      ? [`${nodeName(state, from)} gets the second copy, and keeps its old data in a volume of its own ${until}`]
+      ? [`${nodeName(state, from)} gets the second copy, and keeps its old data in a volume of its own ${until("VOLUME")}`]
       : []),
-    ...(keptAs === undefined ? [] : [`${label} stays as volume ${keptAs} ${until}`]),
+    ...(keptAs === undefined ? [] : [`${label} stays as volume ${keptAs} ${until(keptAs)}`]),
     ...switched
       .filter(({ id }) => id !== volume.id)
       .map(({ name }) => `${name} goes back to its old data on ${nodeName(state, to)}, because a service mounts both`),

@@ -67,7 +67,7 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
       checkCopyable(item, item === volume ? prefix : `${prefix}: ${item.name} must move with it`);
     for (const item of volumes) checkMovable(state, item, prefix);
     for (const item of volumes) checkNoDataRollback(state, item, sourceNode.id, prefix);
-    for (const item of volumes) checkNoRestore(state, item, targetNode.id, prefix);
+    for (const item of volumes) checkNoRestore(state, item, prefix);
     for (const item of [sourceNode, targetNode]) checkNodeCanCopy(world, item, prefix);
     const volumeIds = volumes.map(({ id }) => id);
     const reason =

@@ -94,17 +94,17 @@ export function transferInProgressError(prefix: string, state: State, { volumeId
 }
 
 /**
- * Throws `conflict` while a restore writes to the volume's staging (temporary) volume on this node. A move or an import
- * would use the same staging volume.
+ * Throws `conflict` while the volume is restored. A move or an import would use the same staging (temporary) volume, or
+ * change the node that has the data, and either makes the restore fail. `nodeId` limits the check to one node.
  */
 export function checkNoRestore(
   { volumeBackup }: State,
   { id, name }: Volume,
-  nodeId: NodeId,
   errorPrefix: string,
+  nodeId?: NodeId,
 ): void {
   const { run } = volumeBackup.get(id) ?? {};
-  if (run?.kind !== "restore" || run.nodeId !== nodeId) return;
+  if (run?.kind !== "restore" || (nodeId !== undefined && run.nodeId !== nodeId)) return;
   throw new DavitError("conflict", `${errorPrefix}: a restore of ${name} is in progress`, {
     hint: restoreInProgressHint(name),
   });

@@ -183,13 +183,14 @@ test("when the node refuses a large upload midway, `volume import` always shows 
     await expect(client.importVolume("shop_data", {}, upload())).rejects.toThrow("not enough disk space");
 });
 
-test("a volume can be neither imported nor moved to a node on which it is being restored", async () => {
+test("a volume can be neither imported nor moved while it is being restored", async () => {
   const { backend, client } = await serveShop();
   join(backend, "n2");
   const { volume, volumeBackup } = backend.model.state;
   for (const [command, node] of [
     ["import", "n1"],
     ["move", "n2"],
+    ["move", "n1"],
   ] as const) {
     for (const { id } of volume.values())
       volumeBackup.set(id, { id, run: { id: asId("r"), kind: "restore", requestedAtMs: 0, nodeId: asId(node) } });
