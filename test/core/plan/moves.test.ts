@@ -207,6 +207,22 @@ describe("a rebalance", () => {
     expectSteadyState(world);
   });
 
+  test("a rebalance moves a task to the node on which its update has failed, and does not report that rollback again", () => {
+    const world = crowded();
+    world.broken.add("web:v2");
+    world.deploy("web", replicated(4), template({ image: "web:v2" }), {
+      failureAction: "rollback",
+      order: "start-first",
+    });
+    world.run(120_000);
+    expect(progressView(world.world(), "web", false)).toMatchObject({ state: "rolled_back", ok: false });
+    expect(rebalanced(world).moves).toHaveLength(2);
+    world.run(30_000);
+    expect(placesOf(world, "web")).toEqual(["n1", "n1", "n2", "n2"]);
+    expect(progressView(world.world(), "web", false)).toMatchObject({ done: true, ok: true });
+    expectSteadyState(world);
+  });
+
   test("a rebalance moves some single-task services to a node that has just joined", () => {
     const world = nodes(1);
     for (const name of ["a", "b", "c", "d"]) world.deploy(name, replicated(1), template());

@@ -439,10 +439,12 @@ function convergedOutcome(
   rollout: Rollout,
   waitMonitor: boolean,
 ): Outcome {
-  // Do not report the rollback if the service was changed again afterwards, for example by scaling.
+  // Do not report the rollback if the service was changed again afterwards, for example by scaling or a rebalance.
   // A user's rollback is also over once the stack has had another deployment.
+  const endedAtMs = rollout.completedAtMs ?? 0;
   const isLatestChange =
-    (rollout.completedAtMs ?? 0) >= service.updatedAtMs &&
+    endedAtMs >= service.updatedAtMs &&
+    !activeTasks.some(({ startCause, createdAtMs }) => startCause === "rebalance" && createdAtMs > endedAtMs) &&
     (service.isAutoRollback === true || deploymentToUndo(deploymentsOf(state, service.stack).slice(-1)) === undefined);
   const hasCompleted =
     isRunSkipped(service) || (desiredTaskCount > 0 && activeTasks.every((task) => isCompleted(state, task)));

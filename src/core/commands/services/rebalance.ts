@@ -30,7 +30,7 @@ export function rebalance(input: {
     const changeSet = new ChangeSet();
     for (const [serviceId, serviceMoves] of Map.groupBy(selectedMoves, (move) => move.serviceId)) {
       const service = state.service.get(serviceId);
-      if (service !== undefined) saveMoves(changeSet, service, serviceMoves, "");
+      if (service !== undefined) saveMoves(changeSet, state, service, serviceMoves, "");
     }
     const result = {
       moves: selectedMoves,
@@ -57,7 +57,7 @@ export function spreadServiceTasks(
   if (service === undefined || service.moves !== undefined || moves.length === 0) return unchanged(false);
   const changeSet = new ChangeSet();
   const views = moves.map((move) => toMoveView(state, move));
-  saveMoves(changeSet, service, views, `${reason}: `, { isExclusive: true });
+  saveMoves(changeSet, state, service, views, `${reason}: `, { isExclusive: true });
   return changeSet.finish(true);
 }
 
@@ -91,12 +91,24 @@ function selectConfirmed(
 
 function saveMoves(
   changeSet: ChangeSet,
+  state: State,
   service: Service,
   views: readonly MoveView[],
   messagePrefix: string,
   options: Pick<Move, "isExclusive"> = {},
 ): void {
-  const moves = views.map(({ taskId, nodeId }): Move => ({ taskId: asId(taskId), nodeId: asId(nodeId), ...options }));
+  const ended = [...state.task.values()].filter(
+    ({ serviceId, desired }) => serviceId === service.id && desired !== "running",
+  );
+  const moves = views.map(({ taskId, nodeId }): Move => {
+    const earlierTaskIds = ended.filter(({ replaces }) => replaces === taskId).map(({ id }) => id);
+    return {
+      taskId: asId(taskId),
+      nodeId: asId(nodeId),
+      ...options,
+      ...(earlierTaskIds.length > 0 && { earlierTaskIds }),
+    };
+  });
   const next = changeSet.replace("service", service, { ...service, moves });
   const summary = views.map(({ task, from, to }) => `${task} from ${from} to ${to}`).join(", ");
   changeSet.addEvent(standardEvent("service.rebalancing", next, `${messagePrefix}${summary}`));

@@ -234,11 +234,14 @@ function previousDataNote(state: State, volume: Volume, transfer: VolumeTransfer
   const label = from === undefined && !hasChangedNode ? "its old data" : `the old data on ${nodeName(state, to)}`;
   const hasPreviousData = replacedNodeId !== to && !isDataMissing(pinOf(state, volume.id));
   const expires = expiresWithPreview(volume);
-  const until = (pruned: string): string => `until ${expires ? "the preview expires or " : ""}you run \`davit volume prune ${pruned}\``;
+  const until = (pruned: string): string =>
+    `until ${expires ? "the preview expires or " : ""}you run \`davit volume prune ${pruned}\``;
   const notes = [
     ...(hasChangedNode && hasPreviousData ? [`its old data stays on ${nodeName(state, replacedNodeId)}`] : []),
     ...(from !== undefined && volumeReplicaOf(state, volume.id)?.nodeId === to
-      ? [`${nodeName(state, from)} gets the second copy, and keeps its old data in a volume of its own ${until("VOLUME")}`]
+      ? [
+          `${nodeName(state, from)} gets the second copy, and keeps its old data in a volume of its own ${until("VOLUME")}`,
+        ]
       : []),
     ...(keptAs === undefined ? [] : [`${label} stays as volume ${keptAs} ${until(keptAs)}`]),
     ...switched

@@ -11,4 +11,6 @@ export type Move = {
    * even if the update policy allows parallel changes.
    */
   readonly isExclusive?: true;
+  /** The tasks that had already failed to replace this one, in an update or another move. They do not end this move. */
+  readonly earlierTaskIds?: readonly TaskId[];
 };

@@ -114,8 +114,8 @@ export function requestedMove({ moves }: Service, taskId: TaskId): Move | undefi
 }
 
 /** Whether a task was created for this move. */
-function isCreatedForMove({ taskId, nodeId }: Move, task: Task): boolean {
-  return task.replaces === taskId && task.nodeId === nodeId;
+function isCreatedForMove({ taskId, nodeId, earlierTaskIds = [] }: Move, task: Task): boolean {
+  return task.replaces === taskId && task.nodeId === nodeId && !earlierTaskIds.includes(task.id);
 }
 
 /**
