@@ -49,7 +49,7 @@ beforeAll(async () => {
   await admin("secret create shared /srv/private/file");
   const ingress = [{ host: "vault.test", port: 8080, tls: "off", rate_limit: { requests: 2, per: "1h" } }];
   const web = { image: IMAGE, volumes: ["data:/data"], "x-davit": { ingress } };
-  await admin(`deploy ${fileOf({ name: "vault", services: { web }, volumes: { data: {} } })}`);
+  await admin(`deploy ${fileOf({ name: "vault", services: { web }, volumes: { data: {} } }, "--file", "/root/vault")}`);
   await lab.on("n1", `docker save -o /root/web.tar ${IMAGE}`);
 });
 afterEach(async () => {
@@ -71,11 +71,11 @@ function refusalOf(command: Promise<string>): Promise<string> {
 }
 
 /** Writes a Compose file on the host, and returns the flag that names it. The default stack is `shop`. */
-function fileOf(project: object, flag = "--file"): string {
-  mkdirSync(lab.pathOf("n1", "/root/project"), { recursive: true });
+function fileOf(project: object, flag = "--file", folder = "/root/project"): string {
+  mkdirSync(lab.pathOf("n1", folder), { recursive: true });
   const text = JSON.stringify(flag === "--file" ? { name: "shop", ...project } : project);
-  writeFileSync(join(lab.pathOf("n1", "/root/project"), "compose.yaml"), text);
-  return `${flag} /root/project/compose.yaml`;
+  writeFileSync(join(lab.pathOf("n1", folder), "compose.yaml"), text);
+  return `${flag} ${folder}/compose.yaml`;
 }
 
 function withBackupCommand(services: object, before: string): object {
