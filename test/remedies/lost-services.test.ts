@@ -100,7 +100,7 @@ test("the node with the backups is named if no other meets the constraints", asy
 test("the remedy says if a constraint ties the service to the lost node", async () => {
   const { lose, remedy } = await start(["a", "b"], dbWith("node.hostname == n1"));
   lose();
-  expect(await remedy()).toMatch(/--node n3 \(.*first let the services run on n3/);
+  expect(await remedy()).toMatch(/--node n3` \(.*first let the services run on n3/);
 });
 
 test.each([
