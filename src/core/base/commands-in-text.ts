@@ -32,9 +32,12 @@ export function isDavitCommand(command: string): boolean {
   return /^(sudo )?davit /.test(command);
 }
 
-/** Returns the text as a terminal shows it. Other backticks stay, because they may be part of a program's output. */
+/**
+ * Returns the text as a terminal shows it: a command that runs davit, also in a pipeline, can be pasted as it stands.
+ * Other backticks stay, because they may be part of a program's output.
+ */
 export function withBareDavitCommands(text: string): string {
-  return replaceCommands(text, (command) => (isDavitCommand(command) ? command : undefined));
+  return replaceCommands(text, (command) => (command.split(" | ").some(isDavitCommand) ? command : undefined));
 }
 
 /** Returns one command that runs these in order, and stops at the first that fails. */

@@ -45,6 +45,12 @@ test("a terminal shows davit's commands without backticks, and a program's outpu
   );
 });
 
+test("a terminal shows a pipeline into davit without backticks, because a shell would run its output", () => {
+  expect(withBareDavitCommands("To send them: `tar -c a | davit cp - web:/a`")).toBe(
+    "To send them: tar -c a | davit cp - web:/a",
+  );
+});
+
 test("several commands become one that stops at the first failure", () => {
   expect([inOneLine(["davit stop a", "davit deploy"]), inOneLine([])]).toEqual(["`davit stop a && davit deploy`", ""]);
 });
