@@ -128,7 +128,7 @@ export const PARTS: readonly Part[] = [
     "test/lab/cluster/packages-download.*",
     "test/lab/monitoring/usage.*",
     "test/lab/network/{network-kernel,network-mesh,network-peers,network-sites,network-sleep,pebble}.*",
-    "test/lab/nodes/{edge-ipv6,site-outage,small-host,ssh-links}.*",
+    "test/lab/nodes/{edge-ipv6,runaway-disk,site-outage,small-host,ssh-links}.*",
     "test/lab/rollouts/{many-releases,many-updates,network-pools}.*",
     "test/lab/services/{placement,scheduling,task-life}.*",
     "test/lab/standby/standby-space.*",

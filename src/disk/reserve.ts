@@ -3,8 +3,10 @@
 // stack.
 
 import { randomBytes } from "node:crypto";
-import { mkdir, readdir, rm, writeFile } from "node:fs/promises";
+import { mkdir, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { DiskFullError } from "#core/base/errors.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
+import { swapWithSpare } from "./overwrite.ts";
 
 /**
  * The reserve consists of many small files, called parts, which are deleted one at a time. If all were deleted at once,
@@ -16,19 +18,56 @@ const DEFAULT_BYTES = 8 * 1024 * 1024;
 export class DiskReserve {
   readonly #directory: string;
   readonly #partCount: number;
+  readonly #queue = new SerialQueue();
+  #mayHaveSmallParts = true;
 
   constructor(directory: string, sizeBytes: number = DEFAULT_BYTES) {
     this.#directory = directory;
     this.#partCount = sizeBytes / PART_BYTES;
   }
 
-  /** Creates the parts that are missing. Their content is random, so that a file system cannot compress it. */
-  async fill(): Promise<void> {
-    const existing = await this.#parts();
-    if (existing.length === 0) await mkdir(this.#directory, { recursive: true, mode: 0o700 });
-    for (let part = 0; part < this.#partCount; part++)
-      if (!existing.includes(String(part)))
-        await writeFile(`${this.#directory}/${part}`, randomBytes(PART_BYTES), { mode: 0o600 });
+  /** Creates the parts that are missing or too small. Their content is random, so that a file system cannot compress it. */
+  fill(): Promise<void> {
+    return this.#queue.run(async () => {
+      const existing = await this.#parts();
+      if (existing.length === 0) await mkdir(this.#directory, { recursive: true, mode: 0o700 });
+      if (existing.length === this.#partCount && !this.#mayHaveSmallParts) return;
+      for (let part = 0; part < this.#partCount; part++) {
+        const path = `${this.#directory}/${part}`;
+        if (!existing.includes(String(part)) || (await stat(path)).size < PART_BYTES)
+          await writeFile(path, randomBytes(PART_BYTES), { mode: 0o600 });
+      }
+      this.#mayHaveSmallParts = false;
+    });
+  }
+
+  /**
+   * Runs `write`, which replaces the file at `path` with `text`. On a full disk, a part takes that file's place, and the
+   * file becomes a part. That works any number of times, but the text is then followed by spaces.
+   */
+  async replace(path: string, text: string, write: () => Promise<void>): Promise<void> {
+    try {
+      return await write();
+    } catch (error) {
+      if (!isFull(error) || (await this.#parts()).length === 0) throw error;
+    }
+    const bytes = Buffer.from(text);
+    // If no part is large enough, or the file system never overwrites in place, parts are deleted to make room.
+    await this.#queue.run(() =>
+      this.use(async () => {
+        const spare = await this.#spareFor(bytes.length);
+        this.#mayHaveSmallParts = true;
+        await (spare === undefined ? write() : swapWithSpare(path, spare, bytes));
+      }),
+    );
+  }
+
+  /** Returns the smallest part that is large enough, or else the largest. */
+  async #spareFor(bytes: number): Promise<string | undefined> {
+    const paths = (await this.#parts()).map((part) => `${this.#directory}/${part}`);
+    const parts = await Promise.all(paths.map(async (path) => ({ path, size: (await stat(path)).size })));
+    parts.sort((a, b) => a.size - b.size);
+    return (parts.find(({ size }) => size >= bytes) ?? parts.at(-1))?.path;
   }
 
   /**
@@ -40,15 +79,18 @@ export class DiskReserve {
       try {
         return await write();
       } catch (error) {
-        const isFull = error instanceof DiskFullError || (error as NodeJS.ErrnoException).code === "ENOSPC";
-        const part = isFull ? (await this.#parts())[keptBytes / PART_BYTES] : undefined;
+        const part = isFull(error) ? (await this.#parts())[keptBytes / PART_BYTES] : undefined;
         if (part === undefined) throw error;
         await rm(`${this.#directory}/${part}`, { force: true });
       }
     }
   }
 
-  #parts(): Promise<readonly string[]> {
-    return readdir(this.#directory).catch(() => []);
+  async #parts(): Promise<readonly string[]> {
+    return (await readdir(this.#directory).catch(() => [])).filter((name) => /^\d+$/.test(name));
   }
+}
+
+function isFull(error: unknown): boolean {
+  return error instanceof DiskFullError || (error as NodeJS.ErrnoException).code === "ENOSPC";
 }

@@ -12,6 +12,7 @@ import { BACKGROUND_WORK_FILE, runtimeVersion } from "#core/model/functions/func
 import type { MeshRoutes } from "#core/model/network/routes.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { tryRead } from "#disk/read-file.ts";
+import type { DiskReserve } from "#disk/reserve.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { NetworkController } from "#ports/node-network.ts";
 import type { Verifier } from "#ports/signer.ts";
@@ -38,6 +39,8 @@ import { diskBytes, readBootId, readHostResources } from "./host/proc.ts";
 import { lacksSignalHandler, readOwnListeners, readWork } from "./host/process-tree.ts";
 import type { Capacity, HostResources } from "./host/resource-pressure.ts";
 import { createSdNotify, type SdNotify } from "./host/sd-notify.ts";
+import { createDiskReader } from "./host/task-folders.ts";
+import { createMemoryReader } from "./host/task-memory.ts";
 import { containerCounters } from "./host/usage.ts";
 import { DashboardTunnel } from "./http/dashboard-tunnel.ts";
 import { resolveImage } from "./http/images.ts";
@@ -120,6 +123,7 @@ const MESH_RECHECK_INTERVAL_MS = 25_000;
  * extends systemd's stop timeout by this much.
  */
 const STOP_TIMEOUT_EXTENSION_MS = 3 * WATCHDOG_INTERVAL_MS;
+const DOCKER_DIRECTORY = "/var/lib/docker";
 const UNIT_DIRECTORY = "/etc/systemd/system";
 
 /** Runs `davit agent …`; resolves with the exit code. */
@@ -242,7 +246,7 @@ async function serve(paths: AgentPaths): Promise<number> {
     clock: core.clock,
     log: core.log,
     run: runOnHost,
-    reserve: diskReserveOf(paths.stateDir),
+    reserve: components.reserve,
     readResources: () => readResources(facts, paths),
     isEngineDown: () => core.isEngineDown,
   });
@@ -268,6 +272,7 @@ type AgentComponents = {
   readonly ingress: IngressController;
   readonly images: NodeImages;
   readonly folders: NodeFolders;
+  readonly reserve: DiskReserve;
 };
 
 type VolumeStores = {
@@ -363,7 +368,8 @@ async function createComponents(
 ): Promise<AgentComponents> {
   const clock = createSystemClock();
   const log = createLog("agent");
-  const disk = createAgentDisk(paths.stateDir, paths.runtimeDir);
+  const reserve = diskReserveOf(paths.stateDir);
+  const disk = createAgentDisk(paths.stateDir, paths.runtimeDir, reserve);
   await assignStateToNode(disk, config, log);
   const engine = createEngine(paths, () => addressPoolOf(core.routes.sections));
   const issuerKeys = await IssuerKeys.load(disk, config.issuerKeys);
@@ -402,6 +408,7 @@ async function createComponents(
       readNodeInfo: () => facts.read(),
       // No container starts while /run is full, because containerd keeps its state there.
       readResources: () => readResources(facts, paths, ["/run"]),
+      usage: createUsageReaders(facts),
       networkControllers: controllers,
       connectionCounter: conntrack,
       activity: createServiceActivity(conntrack, ingress, clock),
@@ -413,7 +420,7 @@ async function createComponents(
   const reporter = new HostReporter(core, facts, paths.stateDir);
   const imagePruner = createImagePruner(core, engine, disk, readImageDisk);
   const images = createNodeImages(core, { engine, signer, verifierOf, downloadDir: paths.stateDir });
-  return { core, facts, reporter, imagePruner, engine, ingress, images, folders };
+  return { core, facts, reporter, imagePruner, engine, ingress, images, folders, reserve };
 }
 
 function createEngine({ engineSocket, stateDir }: AgentPaths, addressPool: () => string | undefined): NodeEngine {
@@ -467,11 +474,21 @@ function lowerPriorityOption({ clock, log }: AgentCore): { readonly lowerPriorit
  * actual one.
  */
 function readResources(
-  { engineDataDir = "/var/lib/docker", imageDir = engineDataDir }: NodeInfoReader,
+  { engineDataDir = DOCKER_DIRECTORY, imageDir = engineDataDir }: NodeInfoReader,
   { stateDir }: AgentPaths,
   otherPaths: readonly string[] = [],
 ): HostResources {
   return readHostResources([...new Set([engineDataDir, imageDir]), stateDir, ...otherPaths]);
+}
+
+function createUsageReaders(facts: NodeInfoReader): AgentPorts["usage"] {
+  return {
+    disk: createDiskReader(
+      runOnHost,
+      (disk) => (disk === "data" ? facts.engineDataDir : facts.imageDir) ?? DOCKER_DIRECTORY,
+    ),
+    memory: createMemoryReader("", (pid) => process.kill(pid, "SIGKILL")),
+  };
 }
 
 function verifierOf(publicJwk: string): Verifier {

@@ -123,6 +123,7 @@ export type ErrorKind =
 /**
  * Why an attempt of a task has ended. `image_unknown` means that the registry lacks the image or denies access, so
  * the pull fails on every node. `container_runtime` means that runc or containerd failed to start the container.
+ * `host_memory` and `disk_full` mean that it was ended for using up the memory or the disk of its host.
  */
 export const TASK_FAILURE_CAUSES = [
   "image_unknown",
@@ -132,6 +133,8 @@ export const TASK_FAILURE_CAUSES = [
   "container_start",
   "health_check",
   "external_stop",
+  "host_memory",
+  "disk_full",
   "exit",
 ] as const;
 export type TaskFailureCause = (typeof TASK_FAILURE_CAUSES)[number];

@@ -68,6 +68,7 @@ const clusterProblemSchema = z
       /** Set while an update is paused because it has failed. */
       hasFailedUpdate: optional(z.literal(true)),
     }),
+    problemVariant("service_out_of_memory", {}),
     problemVariant("service_rolled_back", {
       /** A task of the failed version that has logs. */
       taskId: optional(text),

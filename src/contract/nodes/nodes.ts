@@ -63,6 +63,22 @@ const nodeSchema = z
         }),
       ),
     ),
+    /** The services that have grown most, while the node's disk or memory is low. `bytes` is the present size. */
+    growth: optional(
+      z.object({
+        disk: optional(
+          z.object({
+            service: text,
+            /** `container` means its own files, of which `files` lists the largest. The others have a `name`. */
+            kind: z.enum(["container", "volume", "folder"]),
+            name: optional(text),
+            bytes: integer,
+            files: optional(z.array(z.object({ path: text, bytes: integer }))),
+          }),
+        ),
+        memory: optional(z.object({ service: text, bytes: integer })),
+      }),
+    ),
     /**
      * Set if the node is disconnected because its agent is incompatible with this coordinator. `davit upgrade` fixes
      * that.

@@ -53,6 +53,7 @@ export const failureCauseSchema = z.enum([
   "ended",
   "replacement_blocked",
   "slow_start",
+  "disk_full",
 ]);
 /** The reason why a service or a job is not running correctly. */
 export type FailureCause = Infer<typeof failureCauseSchema>;

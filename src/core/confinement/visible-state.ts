@@ -153,6 +153,13 @@ function visibleNode({ meshEndpoint: _meshEndpoint, gateway: _gateway, ...node }
 }
 
 function visibleNodeStatus(status: NodeStatus): NodeStatus {
-  const { listeners: _listeners, networkError: _error, ingressFault: _fault, meshCheck: _meshCheck, ...rest } = status;
+  const {
+    listeners: _listeners,
+    networkError: _error,
+    ingressFault: _fault,
+    meshCheck: _meshCheck,
+    growth: _growth,
+    ...rest
+  } = status;
   return { ...rest, reachedGateways: [] };
 }

@@ -17,6 +17,7 @@ import type { AcmeAccount, CertificateAuthority, Certificate } from "./network/c
 import type { IngressSpec, TrustedProxies } from "./network/ingress.ts";
 import type { MeshEndpoint } from "./network/mesh-endpoint.ts";
 import type { PublishedPort } from "./network/published-port.ts";
+import type { NodeGrowth } from "./nodes/growth.ts";
 import type { JumpHost, RemovedNode, VolumeDeletion } from "./nodes/host-leftovers.ts";
 import type { LogRetention } from "./nodes/log-retention.ts";
 import type { NodeConditions } from "./nodes/node-conditions.ts";
@@ -604,6 +605,7 @@ export type NodeStatus = {
   /** The error that prevents the node from applying its routes. Absent if there is none. */
   readonly networkError?: string;
   readonly ingressFault?: IngressFault;
+  readonly growth?: NodeGrowth;
   /**
    * The state of the watchdog, which stops tasks whose lease has expired. `problem` says why the watchdog does not
    * work. `isTesting` is set while the agent's first test of it runs. Absent if the agent is too old for a watchdog.

@@ -10,6 +10,7 @@ import type { CoordinatorPause } from "../lease/acceptance.ts";
 import { isOutdated, PREVIOUS_RELEASE } from "../model/features.ts";
 import { conditionTexts, describeCondition } from "../model/nodes/node-conditions.ts";
 import { lowDiskReason } from "./disks.ts";
+import { withGrowth } from "./growth.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 
 export type CoordinatorFacts = {
@@ -64,7 +65,7 @@ export function nodeProblems(
       : [connectionProblem]
   )
     .filter((details) => details !== undefined)
-    .map((details) => createProblem(subjectOf("node", node), details));
+    .map((details) => createProblem(subjectOf("node", node), withGrowth(details, node.growth)));
 }
 
 /**

@@ -17,10 +17,10 @@ const MAX_POLL_PAUSE_MS = 4_000;
 
 export class VmLab extends Lab {
   /** Creates the network and the registry, then creates the hosts and boots them. */
-  async upVms(kind: "vm" | "vm-arm64", hosts: readonly string[]): Promise<void> {
+  async upVms(kind: "vm" | "vm-arm64", hosts: readonly string[], memory = ""): Promise<void> {
     await this.run("up", "0");
     await this.registryUp();
-    await this.runWith({ timeoutMs: CREATE_TIMEOUT_MS }, "create", kind, ...hosts);
+    await this.runWith({ timeoutMs: CREATE_TIMEOUT_MS, env: { MEM: memory } }, "create", kind, ...hosts);
     await this.boot(...hosts);
   }
 
@@ -77,9 +77,14 @@ export class VmLab extends Lab {
 }
 
 /** Boots virtual machines and starts a coordinator on this machine. The hosts have not joined yet. */
-export async function startVms(lab: VmLab, kind: "vm" | "vm-arm64", nodes: readonly string[]): Promise<Cluster> {
+export async function startVms(
+  lab: VmLab,
+  kind: "vm" | "vm-arm64",
+  nodes: readonly string[],
+  memory?: string,
+): Promise<Cluster> {
   await cleanLab(lab);
-  await lab.upVms(kind, nodes);
+  await lab.upVms(kind, nodes, memory);
   const coordinator = new CoordinatorProcess(mkdtempSync(join(lab.directory, "data-")));
   await coordinator.start();
   return { lab, coordinator, nodes, down: () => cleanLab(lab) };

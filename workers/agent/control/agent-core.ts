@@ -52,6 +52,7 @@ import { Reconciler } from "../tasks/reconciler.ts";
 import { RouteRequests } from "../tasks/route-requests.ts";
 import type { AgentPorts } from "./agent-ports.ts";
 import { AppliedVersions } from "./applied-versions.ts";
+import { HostGuards } from "./host-guards.ts";
 import { ReadyTasks } from "./ready-tasks.ts";
 
 const KEPT_IMAGES_TIMEOUT_MS = 5_000;
@@ -104,6 +105,7 @@ export class AgentCore implements SharedSessionState {
   readonly #engineWatch: EngineWatch;
   readonly #outage: EngineOutageMonitor;
   readonly #conditions: ConditionMonitor | undefined;
+  readonly #guards: HostGuards | undefined;
   readonly #network: NetworkStages;
   readonly #peers: Peers | undefined;
   readonly #readyTasks: ReadyTasks;
@@ -147,6 +149,7 @@ export class AgentCore implements SharedSessionState {
     this.#reconciler = this.#createReconciler(ports, identity);
     this.#outage = this.#createOutage(ports);
     this.#conditions = this.#createConditionMonitor(ports);
+    this.#guards = this.#createGuards(ports);
     this.#engineWatch = new EngineWatch(
       ports.engine,
       this.engineView,
@@ -190,6 +193,7 @@ export class AgentCore implements SharedSessionState {
           ...endpoint,
           standing: this.#peers?.stateOf(endpoint) ?? endpoint.standing,
         })),
+      diskShortage: () => this.#guards?.diskShortage,
       fence: this.#fence,
       onEngineLost: (reason) => this.#engineWatch.reconnect(reason),
       onStatuses: (changed, removed) => this.#session?.reportTaskChanges(changed, removed),
@@ -320,12 +324,26 @@ export class AgentCore implements SharedSessionState {
     });
   }
 
+  #createGuards({ clock, log, usage }: AgentPorts): HostGuards | undefined {
+    if (usage === undefined) return undefined;
+    const onChange = (): void => {
+      this.#reconciler.wake();
+      this.sendNodeReport();
+    };
+    const failAttempt = this.#reconciler.failAttempt.bind(this.#reconciler);
+    return new HostGuards(
+      { clock, log, assignments: this.assignments, view: this.engineView, failAttempt, onChange },
+      usage,
+    );
+  }
+
   #createEngineListener(): EngineListener {
     return {
       resume: (wasUnavailable) => {
         if (wasUnavailable) this.pauses.recordContainers(this.engineView.containers);
         // After a restart, Docker may have recreated its own firewall rules in front of davit's.
         if (wasUnavailable) this.#network.recheck();
+        this.#guards?.start();
         this.#reconciler.resume();
         this.#outage.recordRecovery();
       },
@@ -371,6 +389,7 @@ export class AgentCore implements SharedSessionState {
     await this.#engineWatch.run(signal);
     this.lightSleep?.stop();
     this.#conditions?.stop();
+    this.#guards?.stop();
     this.#ports.watchdog.stop();
     this.#outage.stop();
     this.#network.stop();
@@ -516,6 +535,7 @@ export class AgentCore implements SharedSessionState {
     const facts = {
       ...hostFacts,
       watchdog,
+      ...this.#guards?.facts,
       ...(this.#conditions?.mergeWith(this.#outage.facts) ?? this.#outage.facts),
     };
     return { ...facts, ...this.#networkFacts() };

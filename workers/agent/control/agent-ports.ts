@@ -7,6 +7,8 @@ import type { NetworkController } from "#ports/node-network.ts";
 import type { Random } from "#ports/random.ts";
 import type { Signer, Verifier } from "#ports/signer.ts";
 import type { HostResources } from "../host/resource-pressure.ts";
+import type { DiskReader } from "../host/task-folders.ts";
+import type { MemoryReader } from "../host/task-memory.ts";
 import type { ServiceActivityReporter } from "../network/activator/service-activity.ts";
 import type { AgentDisk } from "../os/disk.ts";
 import type { PeerDeps } from "../peers/peers.ts";
@@ -40,6 +42,8 @@ export type AgentPorts = ReconcilerPorts & {
    * a Docker outage.
    */
   readonly readResources?: () => HostResources;
+  /** If absent, no task is stopped for using up the host's disk or memory. */
+  readonly usage?: { readonly disk: DiskReader; readonly memory: MemoryReader } | undefined;
   /** The components that apply the network configuration on this node. The WireGuard mesh comes first. */
   readonly networkControllers: readonly NetworkController[];
   /** If absent, agents do not communicate with each other. */

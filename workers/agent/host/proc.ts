@@ -15,8 +15,11 @@ export function memoryUsedBytes(meminfo: string = readFileSync("/proc/meminfo", 
 }
 
 function memoryCapacity(meminfo: string): Capacity {
-  const kib = (name: string): number => Number(new RegExp(`^${name}:\\s+(\\d+)`, "m").exec(meminfo)?.[1] ?? 0);
-  return { free: kib("MemAvailable") * 1024, total: kib("MemTotal") * 1024 };
+  return { free: meminfoBytes(meminfo, "MemAvailable"), total: meminfoBytes(meminfo, "MemTotal") };
+}
+
+export function meminfoBytes(meminfo: string, name: string): number {
+  return Number(new RegExp(`^${name}:\\s+(\\d+)`, "m").exec(meminfo)?.[1] ?? 0) * 1024;
 }
 
 export type CpuTimes = { readonly busy: number; readonly total: number };

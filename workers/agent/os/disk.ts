@@ -44,11 +44,19 @@ export function diskReserveOf(stateDir: string): DiskReserve {
 }
 
 /** Keeps durable files in `stateDir`, and volatile files in `runtimeDir` on tmpfs. */
-export function createAgentDisk(stateDir: string, runtimeDir: string): AgentDisk {
-  const reserve = diskReserveOf(stateDir);
+export function createAgentDisk(stateDir: string, runtimeDir: string, reserve = diskReserveOf(stateDir)): AgentDisk {
+  // JSON may end with the spaces that a write on a full disk adds.
+  const isJson = (name: string): boolean => name.endsWith(".json");
   return {
-    read: (name) => readIfExists(join(stateDir, name)),
-    write: (name, text) => reserve.use(() => writeDurably(join(stateDir, name), text)),
+    async read(name) {
+      const text = await readIfExists(join(stateDir, name));
+      return isJson(name) ? text?.trimEnd() : text;
+    },
+    write(name, text) {
+      const path = join(stateDir, name);
+      const write = (): Promise<void> => writeDurably(path, text);
+      return isJson(name) ? reserve.replace(path, text, write) : reserve.use(write);
+    },
     readBytes: (name) => ifExists(readFile(join(stateDir, name))),
     writeBytes: (name, bytes, ownership) => writeDurably(join(stateDir, name), bytes, ownership),
     list: (directory) => listIfExists(join(stateDir, directory)),

@@ -63,6 +63,12 @@ function classifyExit(
     exitCode,
     ...(lastOutput === "" ? {} : { lastOutput }),
   };
+  if (run.shortage !== undefined && run.failureReason !== undefined) {
+    // A task that has no attempts left would be replaced, and fill the next node's disk.
+    const isDisk = run.shortage === "disk";
+    const cause = isDisk ? "disk_full" : "host_memory";
+    return { state: "failed", reason: run.failureReason, cause, interrupted: isDisk, changes };
+  }
   const stopReason =
     run.failureReason ??
     watchdogKillReason(input, assignment) ??
@@ -89,7 +95,9 @@ function classifyExit(
     const reason = rebooted ? "the host rebooted" : "it was stopped while the container engine or the agent was down";
     return { state: "failed", reason, interrupted: true, changes };
   }
-  return { state: "failed", reason: exitReason(container, assignment), interrupted: false, changes };
+  const isHostMemory = container.oomKilled === true && assignment.resources.limits.memoryBytes === 0;
+  const cause = isHostMemory ? "host_memory" : "exit";
+  return { state: "failed", reason: exitReason(container, assignment), cause, interrupted: false, changes };
 }
 
 function cleanExitReason({ restart }: TaskAssignment): string {

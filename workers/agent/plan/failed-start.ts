@@ -51,7 +51,7 @@ export function endFailedStart(run: TaskRun, assignment: TaskAssignment, end: At
 
 /** An exit that nobody has seen may be a reboot's, whatever its code. */
 function wasEndedFromOutside(run: TaskRun, assignment: TaskAssignment, container: ObservedContainer): boolean {
-  if (container.isExitUnobserved === true) return true;
+  if (container.isExitUnobserved === true || run.shortage !== undefined) return true;
   if (run.failureReason !== undefined) return false;
   return container.exitCode === SIGKILL_EXIT_CODE || externalStopReason(container, assignment) !== undefined;
 }

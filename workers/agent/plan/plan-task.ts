@@ -62,6 +62,7 @@ import {
   removeOperation,
   startOperation,
   stopOperation,
+  urgentStopOperation,
 } from "./task-operations.ts";
 
 export type TaskPlan = {
@@ -206,14 +207,26 @@ function planShutdown(
 }
 
 function removalsAfterShutdown(
-  { evictedImageIds }: PlanInput,
-  { taskId, isUpdated }: TaskAssignment,
+  { evictedImageIds, diskShortage, tasks }: PlanInput,
+  { taskId, isUpdated, serviceId, slot }: TaskAssignment,
   run: TaskRun,
   containers: readonly ObservedContainer[],
 ): readonly Operation[] {
   const evicted = containers.filter(({ imageId }) => evictedImageIds?.has(imageId));
   const kept = isUpdated === true && run.kept !== undefined ? earlierContainers(run, containers) : [];
+  // A task that was only stopped keeps its files, until another one takes its place.
+  const isReplaced = (): boolean =>
+    isUpdated === true ||
+    tasks
+      .values()
+      .some(
+        (other) => other.serviceId === serviceId && other.slot === slot && other.desired === "running" && !other.isJob,
+      );
+  const isLarge = ({ id }: ObservedContainer): boolean =>
+    run.shortage === "disk" || diskShortage?.largeContainerIds.includes(id) === true;
+  const large = diskShortage !== undefined && isReplaced() ? containers.filter(isLarge) : [];
   return [
+    ...large.map((container) => removeOperation(taskId, container, "the disk has no room for its files")),
     ...evicted.map((container) => removeOperation(taskId, container, "the disk has no room for its image")),
     ...kept.map((container) => removeOperation(taskId, container, "it was kept until the next update")),
   ];
@@ -243,6 +256,7 @@ function planRunning(
   const { taskId } = assignment;
   let run = previousRun;
   if (isFinalState(run.status.state)) {
+    if (run.shortage === "disk" && input.diskShortage !== undefined) return { ...SETTLED, run };
     if (!isRetryDue(run, input.nowMs)) {
       const oldContainer = containerToRemove(run, containers);
       return {
@@ -505,9 +519,10 @@ function planRunningContainer(
   };
   const hasJustStarted = previousRun.status.state !== "running";
   if (previousRun.failureReason !== undefined) {
+    const stop = previousRun.shortage === undefined ? stopOperation : urgentStopOperation;
     return {
       run: previousRun,
-      operations: [stopOperation(assignment.taskId, container, previousRun.failureReason, assignment.container)],
+      operations: [stop(assignment.taskId, container, previousRun.failureReason, assignment.container)],
       isConverged: false,
     };
   }

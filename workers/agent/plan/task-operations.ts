@@ -9,6 +9,8 @@ import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 import { currentRestart } from "./base/restarted-container.ts";
 import { type Operation, type ObservedContainer, type TaskRun, taskResourceKey } from "./base/types.ts";
 
+const URGENT_GRACE_MS = 1_000;
+
 /**
  * Stops a container with the grace period and hooks of the task's spec. Without a spec, the container's own stop
  * timeout applies.
@@ -29,6 +31,20 @@ export function stopOperation(
     hooks: container.state === "running" ? (spec?.preStop ?? []) : [],
     ...(spec === undefined ? {} : { graceMs: stopTimeoutMs(spec) }),
   };
+}
+
+/** Stops a container that is using up its host, and goes on with that until it has ended. */
+export function urgentStopOperation(
+  taskId: TaskId,
+  container: ObservedContainer,
+  reason: string,
+  spec: ContainerSpec,
+): Operation {
+  return stopOperation(taskId, container, reason, {
+    ...spec,
+    preStop: [],
+    stopGraceMs: Math.min(spec.stopGraceMs, URGENT_GRACE_MS),
+  });
 }
 
 export function removeOperation(taskId: TaskId, container: ObservedContainer, reason: string): Operation {

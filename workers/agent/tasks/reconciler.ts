@@ -12,6 +12,7 @@ import type { Timer } from "#ports/clock.ts";
 import type { ContainerRequest } from "#ports/container-engine.ts";
 import type { NetworkState } from "#ports/node-network.ts";
 import type { TaskFence } from "../fence/task-fence.ts";
+import { isFinalState } from "../plan/base/transitions.ts";
 import {
   type AgentPlan,
   type ConnectionCount,
@@ -21,6 +22,7 @@ import {
   type Outcome,
   type PlanInput,
   type Pool,
+  type Shortage,
   type DescribePortOwner,
   type TaskRun,
 } from "../plan/base/types.ts";
@@ -73,6 +75,7 @@ type ReconcilerParts = {
    */
   readonly leaseLeftMs: (leaseMs: number) => number;
   readonly dataWaitReason: PlanInput["dataWaitReason"];
+  readonly diskShortage: () => PlanInput["diskShortage"];
   readonly endpointsOf: PlanInput["endpointsOf"];
   /** Gives each task with a lease its own cgroup, which the watchdog monitors. */
   readonly fence: TaskFence;
@@ -147,6 +150,14 @@ export class Reconciler {
     prober.sync(plan.probes);
   }
 
+  /** Has a running attempt stopped and counted as failed, because it uses up a resource of the host. */
+  failAttempt(taskId: TaskId, shortage: Shortage, reason: string): void {
+    const run = this.#context.runs.all.get(taskId);
+    if (run === undefined || run.shortage !== undefined || isFinalState(run.status.state)) return;
+    this.#record([{ ...run, shortage, failureReason: reason, status: { ...run.status, healthy: false, reason } }], []);
+    this.wake();
+  }
+
   /** Gets an image for a task that is not assigned yet. Rejects with `conflict` and the reason that the task would give. */
   async prepareImage({ mayPull, ...reference }: PrepareImageRequest): Promise<void> {
     const { images } = this.#context.view;
@@ -200,6 +211,7 @@ export class Reconciler {
       runs: runs.all,
       knownStatusOf: (taskId) => assignments.knownStatusOf(taskId),
       containers: view.containers,
+      diskShortage: this.#context.diskShortage(),
       images: view.images,
       evictedImageIds: view.evictedImageIds,
       downloads: this.#downloads.progressByImage,

@@ -19,6 +19,7 @@ import { pushShortfallBytes } from "#core/problems/coordinator.ts";
 import { dataRollbackProblems } from "#core/problems/data-rollbacks.ts";
 import { deploymentProblems } from "#core/problems/deployments.ts";
 import { type ClusterViews, findProblems } from "#core/problems/find-problems.ts";
+import { memoryProblems } from "#core/problems/growth.ts";
 import { placementProblems } from "#core/problems/placement.ts";
 import { groupMissing } from "#core/problems/restore.ts";
 import { sharedDatabaseProblems } from "#core/problems/shared-databases.ts";
@@ -128,6 +129,7 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     placementProblems: [
       ...placementProblems(world, deps.backend.nowMs()),
       ...deploymentProblems(world.state, deps.backend.nowMs()),
+      ...memoryProblems(world.state, deps.backend.nowMs()),
       ...dataRollbackProblems(world, deps.backend.nowMs()),
       ...sharedDatabaseProblems(world.state, (id, place) => deps.backend.knownDatabase?.(id, place)),
     ],

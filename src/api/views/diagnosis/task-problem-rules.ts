@@ -109,6 +109,12 @@ export const TASK_RULES: readonly TaskRule[] = [
       "the node cannot start the container: remove the cause there, or correct the Compose file and deploy it again",
   },
   {
+    applies: ({ status }) => status?.state === "failed" && failureCauseOf(status) === "disk_full",
+    cause: "disk_full",
+    hint: ({ service }) =>
+      `run \`davit service restart ${service.name}\`, which deletes these files, but none in a volume. It also starts again, with its files, once the disk has room`,
+  },
+  {
     applies: ({ status }) => isOverdue(status),
     cause: "slow_start",
     hint: (context) =>

@@ -106,6 +106,7 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
     ...optionalField("fault", fault),
     ...optionalField("ingressFault", showsIngressFault ? status?.ingressFault : undefined),
     ...optionalField("conditions", conditions.length === 0 ? undefined : conditions),
+    ...optionalField("growth", status?.growth),
     ...optionalField("engineTrouble", engineError),
     ...(sessionStatus.needsUpgrade ? { needsUpgrade: true as const } : {}),
     ...optionalField("connectionFailure", sessionStatus.failure),

@@ -61,6 +61,8 @@ export type TaskRun = {
   readonly drainSinceMs?: number;
   /** If set, the container is being stopped for this reason, and the attempt then counts as failed. */
   readonly failureReason?: string;
+  /** Set with `failureReason` if the attempt was about to use up this resource of the host. */
+  readonly shortage?: Shortage;
   /**
    * The container is being stopped because the task's lease has expired. That is not a failure, and the task restarts
    * when the lease is renewed.
@@ -95,6 +97,11 @@ export type TaskRun = {
   /** For a sidecar: when the main container had started. If that starts again, it has another network. */
   readonly mainStartedAtMs?: number;
 };
+
+export type Shortage = "disk" | "memory";
+
+/** The disk is low. These containers have many files of their own. */
+export type DiskShortage = { readonly largeContainerIds: readonly string[] };
 
 /** An attempt that starts an existing container. A container's number is that of the attempt that created it. */
 export type Restart = {
@@ -204,6 +211,7 @@ export type PlanInput = {
   readonly containers: readonly ObservedContainer[];
   /** The images that must go for lack of space. Ended tasks give up their containers of these. */
   readonly evictedImageIds?: ReadonlySet<string>;
+  readonly diskShortage?: DiskShortage | undefined;
   readonly images: ReadonlyMap<string, ImageInspection>;
   /** The progress of slow downloads, by image. */
   readonly downloads: ReadonlyMap<string, DownloadProgress>;

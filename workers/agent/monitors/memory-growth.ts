@@ -1,0 +1,85 @@
+// Decides when a host's memory is about to run out, and which task is ended then. The kernel would end the largest
+// process, which is usually the database, and only after the host has stalled for a while. Pure.
+
+import type { HostMemory } from "../host/task-memory.ts";
+
+/** The lowest use of one run of a container, in the present and in the previous half of a day. */
+export type Baseline = { readonly sinceMs: number; readonly lowestBytes: number; readonly earlierBytes: number };
+
+export type MemoryUser = {
+  readonly bytes: number;
+  /** Absent while the task is starting. */
+  readonly baseline: Baseline | undefined;
+  readonly ageMs: number;
+  /** A task may use its reservation, so growth up to it does not count. */
+  readonly reservedBytes: number;
+  readonly isDatabase: boolean;
+};
+
+/** `critical` also justifies ending a database. */
+export type MemoryLevel = "roomy" | "short" | "critical";
+
+const BASELINE_MS = 12 * 3_600_000;
+/** What a program takes in its first moments is its size, and no growth. */
+export const START_MS = 30_000;
+/** A leak that is quicker than the samples hides in its baseline. Up to this age, its whole size can count. */
+const YOUNG_MS = 600_000;
+const SHORT = { fraction: 0.05, maxBytes: 256 * 1024 ** 2 } as const;
+/** The kernel counts the code of running programs as available, so a host can stall with this much left. */
+const STALL = { fraction: 0.15, maxBytes: 1024 ** 3 } as const;
+/** The part of the time in which no program could work for lack of memory. */
+const MIN_STALLED_FRACTION = 0.2;
+/** Ending a task that has grown less would not help for long. */
+const MIN_GROWTH = { fraction: 0.03, maxBytes: 128 * 1024 ** 2 } as const;
+
+function partOf(
+  totalBytes: number,
+  { fraction, maxBytes }: { readonly fraction: number; readonly maxBytes: number },
+): number {
+  return Math.min(totalBytes * fraction, maxBytes);
+}
+
+/** Returns how much can still be taken before the host may stall. */
+export function memoryRoomBytes({ availableBytes, totalBytes }: HostMemory): number {
+  return availableBytes - partOf(totalBytes, STALL);
+}
+
+export function memoryLevel(memory: HostMemory, stalledFraction: number): MemoryLevel {
+  const shortBytes = partOf(memory.totalBytes, SHORT);
+  const isStalled = memoryRoomBytes(memory) < 0 && stalledFraction >= MIN_STALLED_FRACTION;
+  if (memory.availableBytes < shortBytes / 2 || (isStalled && memory.availableBytes < shortBytes)) return "critical";
+  return isStalled || memory.availableBytes < shortBytes ? "short" : "roomy";
+}
+
+export function withUse(baseline: Baseline | undefined, bytes: number, nowMs: number): Baseline {
+  if (baseline === undefined || nowMs - baseline.sinceMs >= BASELINE_MS)
+    return { sinceMs: nowMs, lowestBytes: bytes, earlierBytes: baseline?.lowestBytes ?? bytes };
+  return { ...baseline, lowestBytes: Math.min(baseline.lowestBytes, bytes) };
+}
+
+export function growthOver(baseline: Baseline | undefined, bytes: number): number {
+  return baseline === undefined ? 0 : bytes - Math.min(baseline.lowestBytes, baseline.earlierBytes);
+}
+
+/**
+ * Returns the task that has grown most, a database last. Returns undefined if none has grown much, or if programs outside
+ * davit have grown more than twice as much.
+ */
+export function mostGrownUser<User extends MemoryUser>(
+  users: readonly User[],
+  totalBytes: number,
+  outsideGrowthBytes: number,
+): { readonly user: User; readonly growthBytes: number } | undefined {
+  const minBytes = Math.max(partOf(totalBytes, MIN_GROWTH), outsideGrowthBytes / 2);
+  const sinceBaseline = ({ baseline, bytes }: User): number => (baseline ? growthOver(baseline, bytes) : bytes);
+  const sinceStart = ({ ageMs, bytes }: User): number => (ageMs < YOUNG_MS ? bytes : 0);
+  for (const isDatabase of [false, true])
+    for (const growthOf of [sinceBaseline, sinceStart]) {
+      const [first] = users
+        .filter((user) => user.isDatabase === isDatabase)
+        .map((user) => ({ user, growthBytes: Math.min(growthOf(user), user.bytes - user.reservedBytes) }))
+        .toSorted((a, b) => b.growthBytes - a.growthBytes);
+      if (first !== undefined && first.growthBytes >= minBytes) return first;
+    }
+  return undefined;
+}
