@@ -21,6 +21,8 @@ const MIN_SHARE_TO_STOP = 0.5;
 const MIN_SHARE_TO_NAME = 0.25;
 /** The part of the disk from which an ended container's files are worth removing. */
 const LARGE_FRACTION = 0.01;
+/** Volumes are measured while less than this part of the disk is free, so that their growth is known once it is low. */
+const DATA_WATCH_FRACTION = 0.3;
 /** The rate of growth is measured over at least this time, because programs write in bursts. */
 const RATE_MS = 2_000;
 const RETRY_MS = 10_000;
@@ -72,7 +74,8 @@ export class DiskGuard {
     const bytesPerMs = this.#measureRate(disk);
     await this.#ownFiles.update(disk);
     // A volume may have very many files, so nothing waits for it.
-    if (isLowDisk(dataDisk)) this.#data.update(dataDisk).catch((error: unknown) => this.#warn(error));
+    if (dataDisk.free < dataDisk.total * DATA_WATCH_FRACTION)
+      this.#data.update(dataDisk).catch((error: unknown) => this.#warn(error));
     else this.#data.forget();
     const own = isLowDisk(disk) ? this.#ownFiles.mostGrown(disk) : undefined;
     const owner = this.#context.containers().find(({ container }) => container.id === own?.key);
@@ -80,7 +83,7 @@ export class DiskGuard {
     const keptBytes = keptDiskBytes(disk.total, bytesPerMs);
     if (ownGrowth && disk.free < keptBytes && own.share >= MIN_SHARE_TO_STOP && isUp(owner.container))
       this.#context.failAttempt(owner.task.taskId, "disk", stopReason(ownGrowth));
-    const data = this.#data.mostGrown(dataDisk);
+    const data = isLowDisk(dataDisk) ? this.#data.mostGrown(dataDisk) : undefined;
     const isOwn =
       own !== undefined && own.share >= Math.max(MIN_SHARE_TO_NAME, Math.min(data?.share ?? 0, MIN_SHARE_TO_STOP));
     this.#publish(isOwn ? ownGrowth : this.#describeData(data), this.#shortageOf(disk));

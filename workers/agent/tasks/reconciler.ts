@@ -154,7 +154,7 @@ export class Reconciler {
   failAttempt(taskId: TaskId, shortage: Shortage, reason: string): void {
     const run = this.#context.runs.all.get(taskId);
     if (run === undefined || run.shortage !== undefined || isFinalState(run.status.state)) return;
-    this.#record([{ ...run, shortage, failureReason: reason, status: { ...run.status, healthy: false, reason } }], []);
+    this.#record([{ ...run, shortage, failureReason: reason }], []);
     this.wake();
   }
 
