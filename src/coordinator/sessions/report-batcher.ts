@@ -9,6 +9,7 @@ import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId, TaskId } from "#core/base/ids.ts";
 import { withoutQuotedArguments } from "#core/base/program-name.ts";
 import { withFailureHistory } from "#core/facts/services/crash-loops.ts";
+import { downDependencyOf } from "#core/facts/services/down-dependency.ts";
 import { MAX_LISTENING_PORTS } from "#core/facts/services/served-ports.ts";
 import { serviceNameOf, displayStateOf, taskName } from "#core/facts/services/tasks.ts";
 import { MAX_FRONT_ROUTES } from "#core/facts/stacks/front-routes.ts";
@@ -172,7 +173,7 @@ function applyReports(
     const merged = mergeStatus(stored, status);
     if (merged === undefined) continue;
     // Both records share one string as their ID, which makes the frequent lookup of a task's status faster.
-    const record = { ...withFailureHistory(stored, merged, nowMs), id: task.id };
+    const record = { ...withFailureHistory(stored, merged, nowMs, () => downDependencyOf(state, task)), id: task.id };
     changes.push({ op: "put", kind: "taskStatus", record });
     const event =
       stored?.state === merged.state &&

@@ -470,6 +470,8 @@ export type TaskStatus = {
     readonly cause?: TaskFailureCause;
     readonly reason: string;
     readonly lastOutput?: string;
+    /** The full name of a service of `depends_on` that was down at the last failure. */
+    readonly downDependency?: string;
   };
 };
 

@@ -1,9 +1,12 @@
-// Diagnoses a service that waits for a failed dependency. A dependency that is merely starting is not a problem. Pure.
+// Diagnoses a service that waits for a failed dependency, or has failed while one was down. A dependency that is merely
+// starting is not a problem. Pure.
 
 import { findFailedAttempt, servicesAwaiting } from "#core/facts/services/completion.ts";
 import { currentVersion } from "#core/facts/services/current-version.ts";
 import { unmetDependency } from "#core/facts/services/dependencies.ts";
+import { downDependencyOf } from "#core/facts/services/down-dependency.ts";
 import { runsOf } from "#core/facts/services/jobs.ts";
+import { hasTerminated } from "#core/facts/services/tasks.ts";
 import type { Service, Task } from "#core/model/records.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import type { World } from "#core/model/world.ts";
@@ -25,6 +28,24 @@ export function dependencyProblem(
     hint: `read the logs (\`davit service logs ${unmet.blocker.name}\`), remove the cause, and deploy again`,
     ...(service.previousVersion === undefined ? {} : { hasFailedUpdate: true }),
   };
+}
+
+/** Names the dependency that may explain a crash or a failed health check. The service itself may need no correction. */
+export function withDownDependency(world: World, service: Service, problem: ServiceProblem): ServiceProblem {
+  const { state } = world;
+  const task = state.task.get(problem.taskId ?? "");
+  if (task === undefined || (problem.cause !== "exit" && problem.cause !== "health_check")) return problem;
+  const downNow = downDependencyOf(state, task);
+  const name = downNow ?? state.taskStatus.get(task.id)?.failureHistory?.downDependency;
+  if (name === undefined) return problem;
+  const reason = `${problem.reason}. Its dependency ${name} ${downNow === undefined ? "was down then" : "is down"}`;
+  // These hints say how the service gets going again, which it does not by itself.
+  if (hasTerminated(state.taskStatus.get(task.id)) || hasFailedUpdate(world, service)) return { ...problem, reason };
+  const advice =
+    downNow === undefined
+      ? `${name} is back, so this may end by itself`
+      : `look at ${name} first (\`davit service ps ${name}\`)`;
+  return { ...problem, reason, hint: `${advice}. If it also fails while ${name} is healthy, ${problem.hint}` };
 }
 
 /**

@@ -14,7 +14,7 @@ import type { State, World } from "#core/model/world.ts";
 import type { ClusterUsage } from "#core/place/cluster-usage.ts";
 import { ROLLBACK_WARNING_MS } from "#core/problems/services.ts";
 import { taskView } from "../base/task-views.ts";
-import { dependencyProblem } from "./dependency-problem.ts";
+import { dependencyProblem, withDownDependency } from "./dependency-problem.ts";
 import { firstTaskProblem } from "./placement-problem.ts";
 import type { ServiceProblem, ServiceSummary } from "./service-summary.ts";
 import { EXIT_CORRECTION, HEALTH_CORRECTION } from "./task-problem-rules.ts";
@@ -34,7 +34,8 @@ export function serviceProblem(
 ): ServiceProblem | undefined {
   const { service } = summary;
   if (isJobMode(service.mode) || isRunSkipped(service)) return undefined;
-  const problem = withRouteProblem(world, summary, mainProblem(world, nowMs, summary, usage));
+  const main = mainProblem(world, nowMs, summary, usage);
+  const problem = withRouteProblem(world, summary, main && withDownDependency(world, service, main));
   return problem !== undefined && hasFailedUpdate(world, service) ? { ...problem, hasFailedUpdate: true } : problem;
 }
 

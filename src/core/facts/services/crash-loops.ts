@@ -2,6 +2,7 @@
 // (the task's latest start). Without this history, a task that keeps crashing would look healthy while it runs. Pure.
 
 import type { TaskFailureCause } from "#contract/base/constants.ts";
+import { optionalField } from "../../base/optional-field.ts";
 import type { Service, Task, TaskStatus } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { failedAttempts, failureCauseOf, hasExhaustedRetries, isCompleted } from "./tasks.ts";
@@ -14,7 +15,12 @@ const CRASH_LOOP_WINDOW_MS = 1_800_000;
 const MIN_RECOVERY_MS = 180_000;
 
 /** Returns the newly reported status with the stored failure history, extended if more attempts have failed. */
-export function withFailureHistory(stored: TaskStatus | undefined, reported: TaskStatus, nowMs: number): TaskStatus {
+export function withFailureHistory(
+  stored: TaskStatus | undefined,
+  reported: TaskStatus,
+  nowMs: number,
+  findDownDependency?: () => string | undefined,
+): TaskStatus {
   const { failureHistory: _reportedHistory, ...status } = reported;
   const history = stored?.failureHistory;
   const newFailures = failedAttempts(status) - failedAttempts(stored);
@@ -28,7 +34,11 @@ export function withFailureHistory(stored: TaskStatus | undefined, reported: Tas
   const atMs = [...(history?.atMs ?? []), ...Array.from({ length: newCrashCount }, () => nowMs)].slice(
     -CRASH_LOOP_FAILURES,
   );
-  return { ...status, failureHistory: { atMs, cause, reason, ...(lastOutput === undefined ? {} : { lastOutput }) } };
+  const details = {
+    ...optionalField("lastOutput", lastOutput),
+    ...optionalField("downDependency", findDownDependency?.()),
+  };
+  return { ...status, failureHistory: { atMs, cause, reason, ...details } };
 }
 
 export type CrashLoop = {
