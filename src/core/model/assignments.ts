@@ -63,7 +63,10 @@ export type TaskAssignment = {
   readonly isJob: boolean;
   /** The task is done if its first run ends by itself with exit code 0 within five minutes, and has served no port. */
   readonly mayFinish?: true;
-  /** Full names of the services that it calls. A failure while one of them is not ready causes no new container. */
+  /**
+   * Full names of the services that it calls. It waits for them after a reboot, and a failure while one of them is not
+   * ready causes no new container.
+   */
   readonly dependsOn?: readonly string[];
   /** An update or a restart has stopped the task, so the containers that it has replaced are no longer kept. */
   readonly isUpdated?: true;

@@ -3,8 +3,8 @@
 
 import type { NodeId } from "../base/ids.ts";
 import { isStoredAsLost } from "../facts/nodes/nodes.ts";
-import { hasReleasedResources } from "../facts/services/tasks.ts";
-import type { EndpointState } from "../model/network/routes.ts";
+import { hasReleasedResources, hasTerminated } from "../facts/services/tasks.ts";
+import type { EndpointState, ServiceRoutes } from "../model/network/routes.ts";
 import type { Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
@@ -38,6 +38,16 @@ export function endpointStatesOf(state: State, tasks: readonly Task[], isJob: bo
 export function isAbandoned(state: State, { nodeId, desired }: Task): boolean {
   if (nodeId === undefined || desired === "running") return false;
   return isStoredAsLost(state, nodeId) && state.node.get(nodeId)?.edge === undefined;
+}
+
+/** Returns what the endpoints cannot tell a starting node: whether it is worth waiting for a service with these tasks. */
+export function absenceOf(state: State, tasks: readonly Task[]): ServiceRoutes["absence"] {
+  const wanted = tasks.filter(({ desired }) => desired === "running");
+  const live = wanted.filter(({ id }) => !hasTerminated(state.taskStatus.get(id)));
+  if (wanted.length === 0 || live.some(({ nodeId }) => nodeId !== undefined && !isStoredAsLost(state, nodeId)))
+    return undefined;
+  if (live.length === 0) return "ended";
+  return live.some(({ waitsFor }) => waitsFor !== undefined) ? "queued" : "lost";
 }
 
 /**

@@ -4,6 +4,7 @@
 
 import { compareText } from "../base/compare.ts";
 import type { ServiceId } from "../base/ids.ts";
+import { optionalField } from "../base/optional-field.ts";
 import { confinedPatternsOf, hasConfinedWriter } from "../facts/access/confined-stacks.ts";
 import { own } from "../grants/container-rules.ts";
 import { findMissingGrants } from "../grants/missing-grants.ts";
@@ -21,7 +22,7 @@ import {
 } from "../model/services/service-spec.ts";
 import { nameInStack } from "../model/services/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { isAbandoned, isEndpoint, endpointStatesOf } from "./endpoint-state.ts";
+import { absenceOf, isAbandoned, isEndpoint, endpointStatesOf } from "./endpoint-state.ts";
 import { connectionGapOf, holdsConnections } from "./planned-gap.ts";
 
 type PlacedTask = Task & Pick<Endpoint, "nodeId" | "address">;
@@ -79,6 +80,7 @@ export function buildServiceSection(
     ...(spec.scale?.sleep === "light" && service?.idleReplicas !== undefined ? { isFrozen: true } : {}),
     ...(spec.reach?.policy === undefined ? {} : { policy: policyRulesOf(state, spec.reach.policy) }),
     ...(gap && { gap }),
+    ...optionalField("absence", isJobMode(spec.mode) ? undefined : absenceOf(state, tasks)),
     endpoints,
   };
 }

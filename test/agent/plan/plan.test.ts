@@ -124,7 +124,9 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
     routeAnswerOf: () => undefined,
     ignoresSignal: () => false,
     describePortOwner: () => undefined,
-    endpointsOf: () => [],
+    routesOf: () => undefined,
+    readinessOf: () => "ready" as const,
+    reboot: undefined,
     bootId: "boot-1",
     nowMs: NOW_MS,
   }));

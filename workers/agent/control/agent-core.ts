@@ -19,7 +19,7 @@ import type { Verifier } from "#ports/signer.ts";
 import { TaskFence, watchdogStatus } from "../fence/task-fence.ts";
 import { ConditionMonitor } from "../monitors/condition-monitor.ts";
 import type { RunningFunction } from "../network/activator/service-activity.ts";
-import { endpointsOf, meshOf, networkView, withEndpointStates } from "../network/base/network-view.ts";
+import { endpointsOf, meshOf, networkView, serviceRoutesOf, withEndpointStates } from "../network/base/network-view.ts";
 import { preferOwnSite } from "../network/base/site-preference.ts";
 import { type NetworkInput, NetworkStages } from "../network/network-driver.ts";
 import { DataConfirmation, loadSupersededData } from "../peers/data-confirmation.ts";
@@ -37,6 +37,7 @@ import { type Freezer, LightSleep, type RunningContainer } from "../sleep/light-
 import { AssignmentStore } from "../state/assignment-store.ts";
 import { ConfigStore } from "../state/config-store.ts";
 import { ImagePushStore } from "../state/image-push-store.ts";
+import { NodeStart } from "../state/node-start.ts";
 import { RoutesStore } from "../state/routes-store.ts";
 import { RunStore } from "../state/run-store.ts";
 import { SecretStore } from "../state/secret-store.ts";
@@ -73,6 +74,7 @@ type LoadedStores = {
   readonly configs: ConfigStore;
   readonly secrets: SecretStore;
   readonly superseded: ReadonlyMap<string, string>;
+  readonly nodeStart: NodeStart;
 };
 
 type NetworkFacts = Pick<Welcome["node"], "networkError" | "ingressFault" | "reachedGateways">;
@@ -100,6 +102,7 @@ export class AgentCore implements SharedSessionState {
   readonly #ports: AgentPorts;
   readonly #configs: ConfigStore;
   readonly #secrets: SecretStore;
+  readonly #nodeStart: NodeStart;
   readonly #fence: TaskFence;
   readonly #reconciler: Reconciler;
   readonly #engineWatch: EngineWatch;
@@ -134,6 +137,7 @@ export class AgentCore implements SharedSessionState {
     this.runs = loaded.runs;
     this.#configs = loaded.configs;
     this.#secrets = loaded.secrets;
+    this.#nodeStart = loaded.nodeStart;
     this.#readyTasks = new ReadyTasks(loaded.assignments, loaded.runs);
     this.engineView = new EngineView(ports.engine, identity.clusterId);
     this.#network = this.#createNetworkStages(ports);
@@ -188,12 +192,10 @@ export class AgentCore implements SharedSessionState {
       network: () => this.#network.state,
       leaseLeftMs: (leaseMs) => this.lease.remainingTaskLeaseMs(leaseMs),
       dataWaitReason: (task) => this.dataConfirmation.waitReasonOf(task),
-      endpointsOf: (service) =>
-        endpointsOf(this.routes.sections, service).map((endpoint) => ({
-          ...endpoint,
-          standing: this.#peers?.stateOf(endpoint) ?? endpoint.standing,
-        })),
       diskShortage: () => this.#guards?.diskShortage,
+      routesOf: (service) => serviceRoutesOf(this.routes.sections, service),
+      readinessOf: (endpoint) => this.#peers?.readinessOf(endpoint) ?? "ready",
+      nodeStart: this.#nodeStart,
       fence: this.#fence,
       onEngineLost: (reason) => this.#engineWatch.reconnect(reason),
       onStatuses: (changed, removed) => this.#session?.reportTaskChanges(changed, removed),
@@ -367,7 +369,9 @@ export class AgentCore implements SharedSessionState {
       await SecretStore.load(disk, cipher),
       await loadSupersededData(disk),
     ];
-    return new AgentCore(ports, identity, { epochs, lease, assignments, routes, runs, configs, secrets, superseded });
+    const stores = { epochs, lease, assignments, routes, runs, configs, secrets, superseded };
+    const nodeStart = await NodeStart.load(ports, runs.all.values(), identity.bootId);
+    return new AgentCore(ports, identity, { ...stores, nodeStart });
   }
 
   /**
@@ -596,6 +600,7 @@ export class AgentCore implements SharedSessionState {
   }
 
   onRoutesReceived(): void {
+    this.#nodeStart.recordRoutes(this.routes.sections);
     this.lightSleep?.setRoutes(this.routes.sections);
     this.#peers?.routesChanged();
     this.#network.wake();

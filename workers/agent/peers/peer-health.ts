@@ -5,7 +5,7 @@
 // Does no I/O; times are milliseconds since this node's boot.
 
 import type { NodeId } from "#core/base/ids.ts";
-import type { Endpoint, EndpointState } from "#core/model/network/routes.ts";
+import type { Endpoint, EndpointState, Readiness } from "#core/model/network/routes.ts";
 
 /**
  * A peer sends a heartbeat after this many intervals (`intervalMs` in the constructor). A heartbeat counts as a report.
@@ -129,6 +129,17 @@ export class PeerHealth {
   hasValidReport(nodeId: NodeId, nowMs: number): boolean {
     const peer = this.#peers.get(nodeId);
     return peer?.readyTaskIds !== undefined && nowMs < peer.silentFromMs + EXPIRY_INTERVALS * this.#intervalMs;
+  }
+
+  /**
+   * Returns what an endpoint's own node says about it. Unlike `stateOf`, it does not believe the routes about a silent
+   * peer, because after a power failure they are those from before it.
+   */
+  readinessOf({ nodeId, taskId, standing }: Endpoint, nowMs: number): Readiness {
+    const peer = this.#peers.get(nodeId);
+    if (peer === undefined) return standing === "in" ? "ready" : "starting";
+    if (!this.hasValidReport(nodeId, nowMs)) return "unheard";
+    return peer.readyTaskIds?.has(taskId) === true ? "ready" : "starting";
   }
 
   /** Returns the time from which a peer's endpoints should be probed, unless it reports again. */

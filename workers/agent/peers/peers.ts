@@ -6,7 +6,7 @@
 
 import { reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
-import type { Endpoint, MeshNode, MeshRoutes, EndpointState } from "#core/model/network/routes.ts";
+import type { Endpoint, MeshNode, MeshRoutes, EndpointState, Readiness } from "#core/model/network/routes.ts";
 import { type DataVersion, PEER_SCOPE } from "#core/protocol/peer-frames.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
@@ -197,6 +197,11 @@ export class Peers {
       return readyTasks === undefined ? endpoint.standing : readyTasks.has(endpoint.taskId) ? "in" : "waiting";
     }
     return this.#health.stateOf(endpoint, clock.bootMs(), hasCoordinatorLease());
+  }
+
+  /** Judges a task of another node. Until the mesh is up, no node can have answered. */
+  readinessOf(endpoint: Endpoint): Readiness {
+    return this.#mesh === undefined ? "unheard" : this.#health.readinessOf(endpoint, this.#context.clock.bootMs());
   }
 
   #compareWithRoutes(endpoints: readonly Endpoint[]): void {

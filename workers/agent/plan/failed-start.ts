@@ -4,7 +4,7 @@
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { currentRestart } from "./base/restarted-container.ts";
 import { type AttemptEnd, endAttempt } from "./base/transitions.ts";
-import type { ObservedContainer, PlanInput, TaskRun } from "./base/types.ts";
+import type { ObservedContainer, TaskRun } from "./base/types.ts";
 import { hasCheck } from "./readiness/health.ts";
 import { externalStopReason } from "./reasons.ts";
 
@@ -79,23 +79,4 @@ function hasGotThroughStart(
 
 export function hasListened({ status }: TaskRun): boolean {
   return (status.listeningPorts ?? []).length > 0 || status.isListening === true;
-}
-
-/** Whether a service of `depends_on` has tasks, and none of them is ready. One that is stopped or has ended has none. */
-export function lacksDependency(
-  { tasks, runs, nodeId, endpointsOf }: PlanInput,
-  { dependsOn = [] }: TaskAssignment,
-): boolean {
-  return dependsOn.some((service) => {
-    // After a reboot, the stored routes still call this node's tasks ready.
-    const here = [...tasks.values()]
-      .filter(({ serviceName, desired }) => serviceName === service && desired === "running")
-      .map(({ taskId }) => runs.get(taskId)?.status)
-      .filter((status) => status?.exhausted !== true)
-      .map((status) => status?.healthy === true);
-    const elsewhere = endpointsOf(service)
-      .filter((endpoint) => endpoint.nodeId !== nodeId && endpoint.standing !== "out")
-      .map(({ standing }) => standing === "in");
-    return here.length + elsewhere.length > 0 && ![...here, ...elsewhere].includes(true);
-  });
 }

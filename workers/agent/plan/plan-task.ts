@@ -32,7 +32,7 @@ import {
 import { endAttemptOnExit } from "./container-exit.ts";
 import { containerRequest, HOSTNAME_LABEL } from "./container-request.ts";
 import { nextDataLookMs } from "./data-wait.ts";
-import { lacksDependency } from "./failed-start.ts";
+import { dependencyWaitOf, lacksDependency } from "./dependencies.ts";
 import { planIgnoredSignal } from "./ignored-signal.ts";
 import { otherWriterReason, withImageVolumes } from "./image-volumes.ts";
 import { initialRun } from "./initial-run.ts";
@@ -475,13 +475,22 @@ function planStart(
     const prepared = advanceRun(run, "ready", input.nowMs, { containerId: container.id, reason: "" });
     return { run: prepared, operations: [], isConverged: true };
   }
+  // A start with an unknown result may have happened already.
+  const isStarting = run.status.state === "starting" && run.bootId === input.bootId;
+  const dependencyWait = isStarting ? undefined : dependencyWaitOf(input, assignment, run);
   const reason =
     leaseWaitReason(input, assignment) ??
     holdWaitReason(assignment, containers) ??
     otherWriterReason(input, assignment) ??
-    input.dataWaitReason(assignment);
+    input.dataWaitReason(assignment) ??
+    dependencyWait?.reason;
   if (reason !== undefined)
-    return { run: advanceRun(run, "ready", input.nowMs, { reason }), operations: [], isConverged: true };
+    return {
+      run: advanceRun(run, "ready", input.nowMs, { reason }),
+      operations: [],
+      isConverged: true,
+      ...optionalField("wakeAtMs", dependencyWait?.wakeAtMs),
+    };
   // The container may have been created before a reboot. Record the current boot, so that a later exit is not
   // attributed to that reboot.
   const withCurrentBootId = run.bootId === input.bootId ? run : { ...run, bootId: input.bootId };

@@ -76,7 +76,9 @@ type ReconcilerParts = {
   readonly leaseLeftMs: (leaseMs: number) => number;
   readonly dataWaitReason: PlanInput["dataWaitReason"];
   readonly diskShortage: () => PlanInput["diskShortage"];
-  readonly endpointsOf: PlanInput["endpointsOf"];
+  readonly routesOf: PlanInput["routesOf"];
+  readonly readinessOf: PlanInput["readinessOf"];
+  readonly nodeStart: Pick<PlanInput, "reboot">;
   /** Gives each task with a lease its own cgroup, which the watchdog monitors. */
   readonly fence: TaskFence;
   /** Called when Docker stops responding. No operation is started until `resume`. */
@@ -241,7 +243,9 @@ export class Reconciler {
       watchdog: this.#context.watchdog,
       describePortOwner: (port, hostIp) => (portOwnerLookup ??= portOwners())(port, hostIp),
       dataWaitReason: this.#context.dataWaitReason,
-      endpointsOf: this.#context.endpointsOf,
+      routesOf: this.#context.routesOf,
+      readinessOf: this.#context.readinessOf,
+      reboot: this.#context.nodeStart.reboot,
       nowMs: clock.nowMs(),
     };
   }

@@ -73,6 +73,9 @@ export type MeshNode = {
  */
 export type EndpointState = "in" | "waiting" | "out";
 
+/** What a task's own node says about it, if that answers. */
+export type Readiness = "ready" | "starting" | "unheard";
+
 export type Endpoint = {
   readonly taskId: TaskId;
   readonly nodeId: NodeId;
@@ -157,6 +160,11 @@ export type ServiceRoutes = {
    * tasks stay endpoints for UDP, and for older agents, which ignore this field.
    */
   readonly gap?: PlannedGap;
+  /**
+   * Set if the service should have tasks, and no working node runs or starts one: they have all `ended` for good, are
+   * `lost` with their nodes or fit on none, or are `queued` behind another task, a service or a move.
+   */
+  readonly absence?: "ended" | "lost" | "queued";
   /** Sorted by slot, then by id. */
   readonly endpoints: readonly Endpoint[];
 };

@@ -83,10 +83,15 @@ export function isSameView(a: NetworkView, b: NetworkView): boolean {
 }
 
 /** Returns the endpoints of all services in the routes. */
-export function endpointsOf(routes: Routes["sections"], onlyService?: string): readonly Endpoint[] {
-  return Object.values(routes).flatMap(({ content }) =>
-    content.kind === "service" && content.name === (onlyService ?? content.name) ? content.endpoints : [],
-  );
+export function endpointsOf(routes: Routes["sections"]): readonly Endpoint[] {
+  return Object.values(routes).flatMap(({ content }) => (content.kind === "service" ? content.endpoints : []));
+}
+
+/** Finds a service by its full name. */
+export function serviceRoutesOf(routes: Routes["sections"], name: string): ServiceRoutes | undefined {
+  for (const { content } of Object.values(routes))
+    if (content.kind === "service" && content.name === name) return content;
+  return undefined;
 }
 
 /**

@@ -4,7 +4,7 @@
 import type { TaskFailureCause } from "#contract/base/constants.ts";
 import type { TaskId } from "#core/base/ids.ts";
 import type { NodeAssignment, RouteRequest, TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
-import type { Endpoint } from "#core/model/network/routes.ts";
+import type { Endpoint, Readiness, ServiceRoutes } from "#core/model/network/routes.ts";
 import type { TaskStatus, DataCheck } from "#core/model/records.ts";
 import type { Mount } from "#core/model/services/mounts.ts";
 import type { HealthSpec, Hook, ResourceSpec } from "#core/model/services/service-spec.ts";
@@ -196,6 +196,14 @@ export type AssignedTasks = ReadonlyMap<TaskId, TaskAssignment>;
  */
 export type DescribePortOwner = (port: string, hostIp?: string) => string | undefined;
 
+/** The last reboot that has interrupted this node's tasks. */
+export type Reboot = {
+  /** The time since the agent's first start after it. */
+  readonly ageMs: number;
+  /** The services that were lost when a coordinator first spoke to this node again. Undefined until then. */
+  readonly lostServices: ReadonlySet<string> | undefined;
+};
+
 export type PlanInput = {
   readonly clusterId: string;
   readonly nodeId: string;
@@ -251,8 +259,11 @@ export type PlanInput = {
   /** The resource keys of the operations that are in progress. */
   readonly busyResourceKeys: ReadonlySet<string>;
   readonly describePortOwner: DescribePortOwner;
-  /** Returns the endpoints of the service with this full name, as the coordinator and the other nodes report them. */
-  readonly endpointsOf: (service: string) => readonly Endpoint[];
+  /** Returns the stored routes of the service with this full name. */
+  readonly routesOf: (service: string) => ServiceRoutes | undefined;
+  /** Judges a task of another node. */
+  readonly readinessOf: (endpoint: Endpoint) => Readiness;
+  readonly reboot: Reboot | undefined;
   readonly bootId: string;
   /** Returns why a task waits for the confirmation that its data is current, or undefined if it does not. */
   readonly dataWaitReason: (task: TaskAssignment) => string | undefined;
