@@ -151,6 +151,7 @@ export class AgentWorld {
   /** Lists the pushed images. Without it the agent reports none. */
   listStoredImages: (() => Promise<readonly string[]>) | undefined;
   makeRoom: ((isFull?: boolean) => Promise<void>) | undefined;
+  copyImage: ((reference: string) => Promise<void>) | undefined;
   dataChecks: DataChecks | undefined;
   #generation = 1;
   readonly #trust: AgentTrust;
@@ -209,6 +210,7 @@ export class AgentWorld {
         signer: this.#trust.signer,
         issuerKeys,
         makeRoom: this.makeRoom,
+        copyImage: this.copyImage,
         dataChecks: this.dataChecks,
         freezer: this.freezer,
         probes: { probe: async (target) => this.#probe(target.containerId, target.taskId) },

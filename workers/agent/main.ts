@@ -394,6 +394,7 @@ async function createComponents(
       signer,
       makeRoom: (isFull) => imagePruner.makeRoom(isFull),
       fetchImage: (reference, onProgress) => images.fetch(reference, onProgress),
+      copyImage: (reference) => images.copyFromPeers(reference),
       folders,
       listStoredImages: () => images.list(),
       ...volumePortsOf(stores),
@@ -419,7 +420,8 @@ async function createComponents(
   );
   const reporter = new HostReporter(core, facts, paths.stateDir);
   const imagePruner = createImagePruner(core, engine, disk, readImageDisk);
-  const images = createNodeImages(core, { engine, signer, verifierOf, downloadDir: paths.stateDir });
+  const wasUsed = (reference: string): Promise<boolean> => imagePruner.wasUsed(reference);
+  const images = createNodeImages(core, { engine, signer, verifierOf, wasUsed, downloadDir: paths.stateDir });
   return { core, facts, reporter, imagePruner, engine, ingress, images, folders, reserve };
 }
 

@@ -98,9 +98,9 @@ function imageRule(image: string, scope: StackScope): readonly RequiredGrant[] {
   const stored = isClusterImage(image);
   const name = grantedNameOf(image);
   if (stored) return scope.images.owns(image) ? [] : [notPushed(image, scope)];
-  // Another spelling of the host could still name a stored image on a node.
+  // Another spelling of the host could still name a stored image on a node, or its copy of a registry's image.
   const registry = registryOf(image);
-  if (registry.startsWith("davit.invalid")) return refused(`uses the image ${image}`);
+  if (registry.includes("davit.invalid")) return refused(`uses the image ${image}`);
   if (registry === "docker.io" && !HUB_NAME.test(splitDigest(image).name))
     return refused(`uses the image ${image}, which cannot be an image of Docker Hub`);
   if (registry === "docker.io" && scope.images.collidesWithAdminImage(image)) return [notPushed(image, scope)];

@@ -52,6 +52,19 @@ describe("an image whose tag now points to another image", () => {
     expect([...world.engine.localImages.values()].map(({ id }) => id)).not.toContain(OLD);
   });
 
+  test("an image counts as used while a task has it, and until it is removed", async () => {
+    const world = await new AgentWorld().start();
+    const collector = collectorOf(world);
+    await world.assign(taskAssignmentOf(1));
+    expect([await collector.wasUsed(IMAGE), await collector.wasUsed("other:1")]).toEqual([true, false]);
+    await collector.prune();
+    await world.assign();
+    expect(await collector.wasUsed(IMAGE)).toBe(true);
+    await world.clock.advance(KEEP_UNUSED_MS + DAY_MS);
+    await collector.prune();
+    expect(await collector.wasUsed(IMAGE)).toBe(false);
+  });
+
   test("an unused image is kept while it has another tag, which may not belong to davit", async () => {
     const world = await new AgentWorld().start();
     const collector = collectorOf(world);

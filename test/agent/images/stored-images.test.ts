@@ -11,7 +11,7 @@ import type { AgentClient } from "#coordinator/agent-client/client.ts";
 import { createImageClient } from "#coordinator/images/image-client.ts";
 import { asId } from "#core/base/ids.ts";
 import type { Node } from "#core/model/records.ts";
-import { blobsOf, referenceOf, type StoredImage } from "#core/model/services/image.ts";
+import { blobsOf, copyNameOf, referenceOf, type StoredImage } from "#core/model/services/image.ts";
 import type { AgentRequest } from "#core/protocol/agent-api.ts";
 import { BlobStore } from "#images/blob-store.ts";
 import { readArchive } from "#images/read-archive.ts";
@@ -70,7 +70,6 @@ function nodeWithoutPeers(assigned: string[] = [], link?: { isUp: boolean }) {
     isCoordinatorConnected: () => link?.isUp ?? true,
     isEdgeNode: () => link !== undefined,
     assignedImages: () => assigned,
-    onLoaded: () => undefined,
   });
   return { engine, clock, asked, images };
 }
@@ -240,12 +239,14 @@ async function mesh() {
       agentKey: await ensureAgentKey(join(downloadDir, name)),
     })),
   );
-  return async (nodeId: string, key = nodeId) => {
-    const engine = new Engine();
+  return async (nodeId: string, key = nodeId, platform = "linux/amd64") => {
+    const [engine, used] = [new Engine(), new Set<string>()];
     const peers = new PeerImageTransfer({
       nodeId,
       engine,
       downloadDir,
+      platform,
+      wasUsed: async (reference) => used.has(reference),
       log,
       port: probe.port ?? 0,
       nodes: () => nodes,
@@ -256,7 +257,11 @@ async function mesh() {
     });
     peers.listen();
     onTestFinished(() => peers.close());
-    return { engine, fetch: (reference: string) => peers.fetch(reference, (archive) => engine.loadImage(archive)) };
+    return {
+      engine,
+      used,
+      fetch: (reference: string) => peers.fetch(reference, (archive) => engine.loadImage(archive)),
+    };
   };
 }
 
@@ -280,4 +285,18 @@ test("a node serves only images that were pushed to the cluster, and only to pee
   for (const { archive } of [image, await imageOf(["a"], "private:1")]) await n1.engine.loadImage(archive());
   await expect(impostor.fetch(image.reference)).rejects.toThrow("n1: it answered 401");
   await expect(n2.fetch("private:1")).rejects.toThrow("n1: it does not have the image");
+});
+
+test("a registry's image is served only by digest, if a task has used it, and to a node of the same platform", async () => {
+  const start = await mesh();
+  const [n1, n2, arm] = await Promise.all([start("n1"), start("n2"), start("n3", "n3", "linux/arm64")]);
+  const pinned = `registry.lab:5000/app:1@sha256:${"a".repeat(64)}`;
+  const { layers, archive } = await imageOf(["a"], pinned);
+  for (const bytes of [archive(), (await imageOf(["a"], "app:1")).archive()]) await n1.engine.loadImage(bytes);
+  await expect(n2.fetch(pinned)).rejects.toThrow("n1: it does not have the image");
+  n1.used.add(pinned).add("app:1");
+  await expect(n2.fetch("app:1")).rejects.toThrow("n1: it does not have the image");
+  await expect(arm.fetch(pinned)).rejects.toThrow("n1: it does not have the image");
+  await n2.fetch(pinned);
+  expect([...n2.engine.images.values()]).toMatchObject([{ tags: [copyNameOf(pinned)], layers }]);
 });

@@ -293,6 +293,7 @@ describe("names", () => {
       return reference;
     });
     expect(await forbidden(deploy(ci, stack({ image: theirs })))).toContain("image=shop");
+    expect(await forbidden(deploy(ci, stack({ image: `copy.${theirs}` })))).not.toContain("image=");
     await deploy(ci, stack({ image: ours }));
     expect(await forbidden(ci("POST /v1/services/{ref}/update", { ...X, body: { image: theirs ?? "" } }))).toContain(
       "shop",

@@ -95,7 +95,6 @@ export class StoredImages {
       isCoordinatorConnected: () => core.lease.isValid,
       assignedImages: () => [...core.assignments.tasks.values()].map(({ container }) => container.image),
       fetchFromPeers: () => Promise.reject(new Error("transfers between nodes are not simulated")),
-      onLoaded: () => {},
     });
     this.#agents.set(host, images);
     const diskSpace = () => ({ free: 1e10, total: 2e10 });

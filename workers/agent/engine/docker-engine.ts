@@ -2,7 +2,7 @@
 // calls and contains no scheduling logic.
 
 import type { VolumeAssignment } from "#core/model/assignments.ts";
-import { splitDigest, withTag } from "#core/model/services/image.ts";
+import { copyNameOf, splitDigest, withTag } from "#core/model/services/image.ts";
 import type { ResourceSpec } from "#core/model/services/service-spec.ts";
 import {
   type AttachRequest,
@@ -179,7 +179,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     for (const { volume } of volumes) await this.createVolume(volume);
     const mounts = [...task.container.mounts, ...volumes.map(({ mount }) => mount)];
     const labels = { ...blankedLabels(image?.labelNames ?? []), ...task.container.labels };
-    const container = { ...task.container, mounts, labels };
+    const container = { ...task.container, image: localNameOf(task.container.image, image), mounts, labels };
     return { ...request, task: { ...withMinimumIntervals(task, image?.healthIntervals), container } };
   }
 
@@ -293,7 +293,14 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     return created.Mountpoint;
   }
 
+  /** A reference with a digest also finds the copy from another node. So do creating, saving and removing. */
   async inspectImage(reference: string): Promise<EngineImage | undefined> {
+    const copyName = copyNameOf(reference);
+    const image = await this.#inspectName(reference);
+    return image ?? (copyName === undefined ? undefined : await this.#inspectName(copyName));
+  }
+
+  async #inspectName(reference: string): Promise<EngineImage | undefined> {
     const json = await ignoreEngineErrors(
       this.#http.json(`/images/${reference}/json`, { description: `inspect image ${reference}` }),
     );
@@ -357,8 +364,8 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     return loadImage(this.#http, archive);
   }
 
-  saveImage(reference: string, signal: AbortSignal): AsyncIterable<Uint8Array> {
-    return saveImage(this.#http, reference, signal);
+  async *saveImage(reference: string, signal: AbortSignal): AsyncIterable<Uint8Array> {
+    yield* saveImage(this.#http, localNameOf(reference, await this.inspectImage(reference)), signal);
   }
 
   async listImages(): Promise<readonly EngineImage[]> {
@@ -378,10 +385,11 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 
   async removeImage(reference: string): Promise<void> {
-    await ignoreEngineErrors(
-      this.#http.json(`/images/${reference}`, { method: "DELETE", description: `remove image ${reference}` }),
-      ["not_found", "image_not_found"],
-    );
+    for (const name of [reference, copyNameOf(reference) ?? []].flat())
+      await ignoreEngineErrors(
+        this.#http.json(`/images/${name}`, { method: "DELETE", description: `remove image ${reference}` }),
+        ["not_found", "image_not_found"],
+      );
   }
 
   async events(
@@ -447,4 +455,9 @@ export async function ignoreEngineErrors<Result>(
     if (error instanceof EngineError && ignoredKinds.includes(error.kind)) return undefined;
     throw error;
   }
+}
+
+/** Returns the name by which Docker knows the image that was found for a reference. */
+function localNameOf(reference: string, image: EngineImage | undefined): string {
+  return image?.tags.find((tag) => tag === copyNameOf(reference)) ?? reference;
 }

@@ -1,6 +1,5 @@
-// Creates the components that handle cluster images on this node. A cluster image is one that the cluster distributes
-// itself, without a registry. The node does not listen for image requests from peers until it has such an image, so no
-// extra port is opened if the feature is unused.
+// Creates the components that get images and folders from the coordinator or from other nodes, and that serve this
+// node's images to its peers.
 
 import { reasonOf } from "#core/base/errors.ts";
 import { nodesInSiteOf } from "#core/mesh/paths.ts";
@@ -18,12 +17,12 @@ import { NodeImages } from "./node-images.ts";
 import { PeerImageTransfer, type PeerImageTransferInput } from "./peer-images.ts";
 
 /**
- * The delay before another attempt to listen for peers. An attempt can fail after a boot, because Docker and the mesh
- * start later than the agent.
+ * The delay before another attempt to listen for peers. An attempt can fail after a boot, because the mesh
+ * starts later than the agent.
  */
 const RETRY_MS = 3_000;
 
-type CreateImagesInput = Pick<PeerImageTransferInput, "signer" | "verifierOf" | "downloadDir"> & {
+type CreateImagesInput = Pick<PeerImageTransferInput, "signer" | "verifierOf" | "downloadDir" | "wasUsed"> & {
   readonly engine: ContainerEngine & ImageArchives;
 };
 
@@ -42,18 +41,20 @@ export function createNodeImages(core: AgentCore, input: CreateImagesInput): Nod
     nodeId,
     nodes,
     port: PEER_IMAGE_PORT,
+    platform: process.arch === "arm64" ? "linux/arm64" : "linux/amd64",
     newNonce: () => core.newNonce(),
   });
   const listenLoop = new Loop({
     clock,
-    run: async () => {
-      if ((await images.list()).length > 0) peers.listen();
-      return undefined;
+    run: () => {
+      peers.listen();
+      return Promise.resolve(undefined);
     },
     onError: (error) => log.debug("cannot offer images to other nodes yet", { reason: reasonOf(error) }),
     retryMs: RETRY_MS,
   });
-  const images: NodeImages = new NodeImages({
+  listenLoop.wake();
+  return new NodeImages({
     engine: input.engine,
     clock,
     log,
@@ -61,10 +62,7 @@ export function createNodeImages(core: AgentCore, input: CreateImagesInput): Nod
     isEdgeNode: () => nodes().some((node) => node.nodeId === nodeId && node.site !== undefined),
     assignedImages: () => [...core.assignments.tasks.values()].map((assignment) => assignment.container.image),
     fetchFromPeers: (reference, load) => peers.fetch(reference, load),
-    onLoaded: () => listenLoop.wake(),
   });
-  listenLoop.wake();
-  return images;
 }
 
 /** `core` is a getter, because AgentCore needs the result of this function and so is created later. */

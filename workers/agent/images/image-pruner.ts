@@ -115,6 +115,13 @@ export class ImagePruner {
     timer.cancel();
   }
 
+  /** Whether a task on this node has the image, or had it so recently that it is still kept. */
+  async wasUsed(reference: string): Promise<boolean> {
+    const { core, disk } = this.#context;
+    if (core.assignments.tasks.values().some(({ container }) => container.image === reference)) return true;
+    return Object.hasOwn((await readState(disk, IMAGE_USAGE_FILE)) ?? {}, reference);
+  }
+
   #isDue(): boolean {
     const intervalMs = this.#isDiskNearlyFull() ? FULL_DISK_INTERVAL_MS : PRUNE_INTERVAL_MS;
     const isOverdue = this.#context.clock.bootMs() - this.#lastPruneAtMs >= intervalMs;

@@ -46,8 +46,6 @@ export type NodeImagesInput = {
   readonly assignedImages: () => readonly string[];
   /** Passes the archive from the first peer that has the image to `load`. Rejects with the errors of all peers. */
   readonly fetchFromPeers: (reference: string, load: (archive: Archive) => Promise<void>) => Promise<void>;
-  /** Called after an image was loaded. The node can then serve it to its peers. */
-  readonly onLoaded: () => void;
 };
 
 /** The state of an image that a task is waiting for. */
@@ -97,6 +95,11 @@ export class NodeImages {
     } finally {
       this.#pendingImages.delete(reference);
     }
+  }
+
+  /** Gets a registry's image from a peer. Rejects with the errors of all peers. */
+  copyFromPeers(reference: string): Promise<void> {
+    return this.#input.fetchFromPeers(reference, (archive) => this.load(reference, archive));
   }
 
   /**
@@ -177,10 +180,9 @@ export class NodeImages {
   }
 
   async #load(reference: string, archive: Archive): Promise<void> {
-    const { engine, onLoaded } = this.#input;
+    const { engine } = this.#input;
     try {
       await engine.loadImage(archive);
-      onLoaded();
     } catch (error) {
       this.noteFailure(reference, reasonOf(error));
       // Remove the broken image. The containerd image store tags an image before the image is unpacked.

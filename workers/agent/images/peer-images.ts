@@ -1,13 +1,13 @@
-// Transfers images that the cluster distributes itself (without a registry) between nodes, by HTTP over the WireGuard
-// mesh. The client authenticates with a signed token that contains the server's challenge. The server is not trusted:
-// the client checks the image against the digest in its reference, and gives the engine a rewritten archive with only
-// that image.
+// Transfers images between nodes, by HTTP over the WireGuard mesh. The client authenticates with a signed token that
+// contains the server's challenge, and gives the engine a rewritten archive with only the requested image. It checks a
+// stored image against the digest in its reference. For a registry's image it must believe the server, because that
+// digest covers compressed layers, which Docker's classic image store does not keep.
 
 import { checkClaims } from "#auth/claims.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import type { MeshNode } from "#core/model/network/routes.ts";
 import { isImageName } from "#core/model/services/image-name.ts";
-import { isClusterImage, referenceHasDigest } from "#core/model/services/image.ts";
+import { copyNameOf, isClusterImage, referenceHasDigest } from "#core/model/services/image.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { ContainerEngine, ImageArchives } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
@@ -35,6 +35,10 @@ export type PeerImageTransferInput = {
   /** Returns the nodes of this site, including this one. */
   readonly nodes: () => readonly Peer[];
   readonly engine: Pick<ContainerEngine, "inspectImage"> & Pick<ImageArchives, "saveImage">;
+  /** Whether a task on this node has used a registry's image. */
+  readonly wasUsed: (reference: string) => Promise<boolean>;
+  /** For example "linux/amd64". The same digest of a registry means another image on each platform. */
+  readonly platform: string;
   readonly signer: Signer;
   readonly verifierOf: (publicJwk: string) => Verifier;
   readonly newNonce: () => string;
@@ -86,7 +90,7 @@ export class PeerImageTransfer {
   }
 
   async #fetchFrom(peer: Peer, reference: string, load: LoadArchive): Promise<void> {
-    const { clock, downloadDir } = this.#input;
+    const { clock, downloadDir, platform } = this.#input;
     // imported on demand, because few agents ever need these modules
     const [{ readArchive }, { manifestDigest, writeArchive }, { withIdleTimeout }] = await Promise.all([
       import("#images/read-archive.ts"),
@@ -97,9 +101,12 @@ export class PeerImageTransfer {
     try {
       const body = await this.#requestImage(peer, reference, abortController);
       await using archive = await readArchive(withIdleTimeout(body, clock, IDLE_TIMEOUT_MS), downloadDir);
-      const image = archive.images.find((candidate) => referenceHasDigest(reference, manifestDigest(candidate)));
+      const copyName = copyNameOf(reference);
+      const image = archive.images.find((one) =>
+        copyName === undefined ? referenceHasDigest(reference, manifestDigest(one)) : one.platform === platform,
+      );
       if (image === undefined) throw new Error("it has a different image under this name");
-      await load(writeArchive(reference, image, archive, 0));
+      await load(writeArchive(copyName ?? reference, image, archive, 0));
     } finally {
       abortController.abort();
     }
@@ -110,8 +117,8 @@ export class PeerImageTransfer {
     reference: string,
     abortController: AbortController,
   ): Promise<AsyncIterable<Uint8Array>> {
-    const { nodeId, port, signer, clock } = this.#input;
-    const url = `http://${peer.meshAddress}:${port}/v1/image?${new URLSearchParams({ reference, node: nodeId }).toString()}`;
+    const { nodeId, port, signer, clock, platform } = this.#input;
+    const url = `http://${peer.meshAddress}:${port}/v1/image?${new URLSearchParams({ reference, node: nodeId, platform }).toString()}`;
     const get = (headers: Record<string, string>, timeoutMs: number): Promise<Response> => {
       const timer = clock.after(timeoutMs, () => abortController.abort());
       return fetch(url, { headers, signal: abortController.signal, redirect: "error", keepalive: false })
@@ -148,11 +155,21 @@ export class PeerImageTransfer {
       return new Response(null, { status: 401, headers: { [CHALLENGE_HEADER]: nonce } });
     }
     server.timeout(request, 0);
-    // serve only the cluster's stored images, not other images on this host
     const reference = query.get("reference") ?? "";
-    if (!isClusterImage(reference) || !isImageName(reference) || (await engine.inspectImage(reference)) === undefined)
+    if (
+      !(await this.#mayServe(reference, query.get("platform"))) ||
+      (await engine.inspectImage(reference)) === undefined
+    )
       return new Response(null, { status: 404 });
     return new Response(engine.saveImage(reference, request.signal));
+  }
+
+  /** Only the images of the cluster's services are served, not other images on this host. */
+  async #mayServe(reference: string, peerPlatform: string | null): Promise<boolean> {
+    const { platform, wasUsed } = this.#input;
+    if (!isImageName(reference)) return false;
+    if (isClusterImage(reference)) return true;
+    return copyNameOf(reference) !== undefined && peerPlatform === platform && (await wasUsed(reference));
   }
 
   /** Verifies the peer's token and consumes its challenge. Each challenge is valid for one request. */

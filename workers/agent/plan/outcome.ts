@@ -101,7 +101,7 @@ function pullFailureReason(image: string, outcome: Extract<Outcome, { ok: false 
   switch (outcome.errorKind) {
     case "image_not_found":
       if (image.includes("@"))
-        return `image ${image} was not found: its registry may have deleted this digest. Push it again, or deploy the tag's current image with \`davit deploy --pull\``;
+        return `image ${image} was not found: its registry may have deleted this digest, and no other node has supplied it. Push it again, or deploy the tag's current image with \`davit deploy --pull\``;
       return `image ${image} was not found: check its name and tag, or push it`;
     case "wrong_platform": {
       const platform = /no matching manifest for (\S+)/.exec(outcome.reason)?.[1];

@@ -7,7 +7,7 @@ import { optionalField } from "#core/base/optional-field.ts";
 import { registryOf } from "#core/model/access/registry-key.ts";
 import type { LoginsAssignment, VolumeAssignment } from "#core/model/assignments.ts";
 import type { DataCheck } from "#core/model/records.ts";
-import { isClusterImage } from "#core/model/services/image.ts";
+import { copyNameOf, isClusterImage } from "#core/model/services/image.ts";
 import type { Mount } from "#core/model/services/mounts.ts";
 import type { Clock } from "#ports/clock.ts";
 import {
@@ -23,6 +23,7 @@ import { RESOLV_CONF } from "../engine/create-body.ts";
 import { splitReference } from "../engine/image-reference.ts";
 import { readLastLogLines } from "../engine/run-command.ts";
 import { BRIDGE, type DataWait, type ImageInspection, type Operation, type Outcome } from "../plan/base/types.ts";
+import { NO_SPACE_PATTERN } from "../plan/outcome.ts";
 import type { ConfigStore } from "../state/config-store.ts";
 import type { SecretStore } from "../state/secret-store.ts";
 import type { EngineView } from "./engine-view.ts";
@@ -58,6 +59,8 @@ export type ExecuteContext = {
    * from a registry.
    */
   readonly fetchImage?: FetchImage | undefined;
+  /** Gets a registry's image from another node. */
+  readonly copyImage?: ((reference: string) => Promise<void>) | undefined;
   /** Removes old images if space is short, or if the disk has proved to be full. */
   readonly makeRoom?: ((isFull?: boolean) => Promise<void>) | undefined;
   readonly folders?: StoredFolders | undefined;
@@ -181,14 +184,13 @@ async function runImageOperation(
   context: ExecuteContext,
   operation: OperationOf<"inspectImage" | "pull">,
 ): Promise<Outcome> {
-  const { engine, clock, logins, downloads, fetchImage, makeRoom } = context;
+  const { clock, downloads, fetchImage, makeRoom } = context;
   if (operation.kind === "inspectImage") return { ok: true, image: await inspectImage(context, operation.image) };
-  const login = logins()[registryOf(operation.image)];
   const download = (): Promise<void> =>
     downloads.track(operation.image, (onProgress) =>
       fetchImage !== undefined && isClusterImage(operation.image)
         ? fetchImage(operation.image, onProgress)
-        : engine.pullImage(referenceToPull(operation), login, onProgress),
+        : pullOrCopy(context, operation, onProgress),
     );
   const downloadWithRoom = async (): Promise<void> => {
     try {
@@ -206,6 +208,27 @@ async function runImageOperation(
     await context.futilePulls.run(operation.image, operation.isRetry === true, downloadWithRoom);
   }
   return { ok: true, image: await inspectImage(context, operation.image, clock.nowMs()) };
+}
+
+/** If no other node has the image either, the registry's error counts, because that is what a user can mend. */
+async function pullOrCopy(
+  { engine, view, logins, copyImage, warn }: ExecuteContext,
+  operation: OperationOf<"pull">,
+  onProgress: (progress: DownloadProgress) => void,
+): Promise<void> {
+  const { image } = operation;
+  try {
+    await engine.pullImage(referenceToPull(operation), logins()[registryOf(image)], onProgress);
+  } catch (error) {
+    const isOwnFault =
+      ["unreachable", "wrong_platform"].includes(errorKindOf(error)) || NO_SPACE_PATTERN.test(reasonOf(error));
+    const isWanted = copyNameOf(image) !== undefined && view.images.get(image)?.kind !== "present";
+    if (copyImage === undefined || !isWanted || isOwnFault) throw error;
+    await copyImage(image).catch((copyError: unknown) => {
+      warn(`cannot get image ${image} from another node: ${reasonOf(copyError)}`);
+      throw NO_SPACE_PATTERN.test(reasonOf(copyError)) ? copyError : error;
+    });
+  }
 }
 
 /**

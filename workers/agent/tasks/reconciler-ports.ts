@@ -50,6 +50,8 @@ export type ReconcilerPorts = {
    * pulls such images from a registry.
    */
   readonly fetchImage?: FetchImage | undefined;
+  /** Gets a registry's image from another node. If absent, a failed pull is final. */
+  readonly copyImage?: ((reference: string) => Promise<void>) | undefined;
   /** Removes old images if space is short, or if the disk has proved to be full. */
   readonly makeRoom?: ((isFull?: boolean) => Promise<void>) | undefined;
   /** The uploaded folders that tasks mount and that are too large for configs. Absent if the node cannot store them. */

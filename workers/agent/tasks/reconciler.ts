@@ -300,6 +300,7 @@ export class Reconciler {
         containerNetwork: this.#context.containerNetwork,
         makeRoom: this.#context.makeRoom,
         fetchImage: this.#context.fetchImage,
+        copyImage: this.#context.copyImage,
         folders: this.#context.folders,
         fetchConfig: (config) => this.#fetchConfig(config),
         mayStart: (taskId) => this.#mayStart(taskId),

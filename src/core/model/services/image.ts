@@ -107,6 +107,15 @@ export function referenceOf(name: string, digest: string): string {
   return `${CLUSTER_IMAGE_PREFIX}${path}:${tag}-${digestHex(digest).slice(0, DIGEST_CHARS)}`;
 }
 
+/**
+ * Returns the name under which a node keeps a registry's image that it has got from another node, because Docker cannot
+ * load an image under a digest. Undefined for a name without a digest, which may mean another image on each node.
+ */
+export function copyNameOf(image: string): string | undefined {
+  const { name, digest } = splitDigest(image);
+  return digest === undefined ? undefined : `copy.${referenceOf(withTag(name), digest)}`;
+}
+
 /** Whether the reference belongs to an image that was stored under this normalised name. */
 export function referenceHasName(reference: string, name: string): boolean {
   const digest = REFERENCE_DIGEST_SUFFIX.exec(reference)?.[1];

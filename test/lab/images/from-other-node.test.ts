@@ -1,0 +1,54 @@
+// Tests on real hosts, with both of Docker's image stores, that a node gets an image from another if its pull fails.
+
+import { afterAll, beforeAll, expect, test } from "vitest";
+import type { ServiceView } from "#contract/services/services.ts";
+import { pushVersions, request } from "../apps/images.ts";
+import { type Cluster, startCluster } from "../harness/cluster.ts";
+import { testLab } from "../harness/lab.ts";
+import { LabStack } from "../harness/stack.ts";
+
+const lab = testLab();
+let cluster: Cluster;
+
+beforeAll(async () => {
+  cluster = await startCluster({ lab, nodes: ["ready", "containerd", "docker28"] });
+}, 600_000);
+afterAll(() => cluster.down());
+
+const davit = (...argv: readonly string[]): Promise<string> => cluster.coordinator.must(argv);
+
+/** Drains all other nodes, and deletes their images, so that only this node's copy is left. */
+async function moveTo(stack: LabStack, target: string): Promise<void> {
+  await davit("node", "activate", target);
+  for (const node of cluster.nodes.filter((one) => one !== target)) {
+    await davit("node", "drain", node, "--timeout", "90s");
+    await lab.on(node, "docker system prune -af");
+  }
+  await stack.untilHealthy("db", 1, [target]);
+  expect(await davit("exec", "reg_db", "--", "redis-cli", "ping")).toContain("PONG");
+}
+
+test("an image that its registry has lost passes from node to node, until the last copy is deleted", async () => {
+  await pushVersions(lab, "redis", "gone", ["1"]);
+  const stack = new LabStack(cluster, "reg");
+  for (const node of ["n2", "n3"]) await davit("node", "pause", node);
+  await stack.mustDeploy({ db: { image: `${lab.registry}/gone:1`, tmpfs: ["/data"] } });
+  const { imageDigest } = await cluster.coordinator.get<ServiceView>("/v1/services/reg_db");
+  await request(lab, `/v2/gone/manifests/${imageDigest}`, { method: "DELETE" });
+
+  await moveTo(stack, "n2");
+  await moveTo(stack, "n3");
+  await lab.registryDown();
+  await moveTo(stack, "n1");
+
+  // The copy is found again after a reboot, when no other node has the image.
+  await lab.crash("n1");
+  await lab.start("n1");
+  await stack.untilHealthy("db", 1, ["n1"]);
+
+  await lab.registryUp();
+  await davit("stop", "reg_db");
+  await lab.on("n1", "docker system prune -af");
+  await davit("start", "reg_db", "--detach");
+  await stack.untilReason("db", /no other node has supplied it/);
+}, 600_000);
