@@ -14,7 +14,7 @@ groups:
 
       # A failover that heals within two minutes wakes nobody. Problems that a node causes are left to the node's alert.
       - alert: DavitProblem
-        expr: davit_problem{caused_by_node=""}
+        expr: davit_problem{caused_by_node="", kind!="service_starting"}
         for: 2m
         annotations:
           summary: "{{ $labels.subject_kind }} {{ $labels.subject }} has the problem {{ $labels.kind }}"

@@ -29,6 +29,7 @@ const KINDS: Readonly<Record<ClusterProblem["kind"], Coverage>> = {
   node_gateway_unreachable: { because: "the owner must open a firewall" },
   service_degraded: { endedIn: "services" },
   service_out_of_memory: { endedIn: "growth" },
+  service_starting: { endedIn: "services" },
   service_rolled_back: { because: "it takes a corrected version", shownIn: "services" },
   deployment_failed: { endedIn: "services" },
   data_rollback_waiting: { because: RETRIES },

@@ -166,3 +166,9 @@ test("the remedy for a deployment that has stopped halfway returns the whole sta
   serving.backend.run(30_000);
   await expectRemedyEnds(serving, "deployment_failed");
 });
+
+test("the remedy for a service that is starting waits for it, and shows its logs", async () => {
+  const serving = await serveServices(WEB);
+  reportTasks(serving, {});
+  expect(await expectRemedyEnds(serving, "service_starting", { steps: 2 })).toContain(LOG_LINE);
+});

@@ -153,3 +153,39 @@ test("a notification for a channel that is down is delivered exactly once, even 
   cluster.run(3 * MINUTE_MS);
   expect(titlesOf(scene)).toEqual(["node n1 is lost"]);
 });
+
+function deploySlowService({ cluster }: Scene, settleMs: number): void {
+  const service = serviceOf("slow", "db", { replicas: 1, volume: "slow_data", template: { settleMs } });
+  void cluster.machine.command(deployStack(stackOf("slow", [service])));
+}
+
+test("starts of two minutes cause no notification, however often they happen, but one that never ends does", () => {
+  const scene = start(0);
+  for (let round = 0; round < 4; round++) {
+    deploySlowService(scene, 2 * MINUTE_MS + round);
+    scene.cluster.run(3 * MINUTE_MS);
+  }
+  expect(titlesOf(scene)).toEqual([]);
+  deploySlowService(scene, 60 * MINUTE_MS);
+  scene.cluster.run(13 * MINUTE_MS);
+  expect(titlesOf(scene).join()).toContain("service slow_db");
+});
+
+test("an outage is not reported as resolved while its service is still starting", () => {
+  const scene = start(0);
+  deploySlowService(scene, 4 * MINUTE_MS);
+  scene.cluster.run(5 * MINUTE_MS);
+  const hasIt = ({ engine }: Host): boolean => engine.running.some(({ name }) => name.includes("slow_db"));
+  const host = scene.cluster.nodes.find(hasIt) ?? expect.fail("it runs nowhere");
+  const resolved = (): readonly string[] =>
+    scene.received.flatMap(({ title, text }) =>
+      title.includes("Resolved") && `${title}${text}`.includes("slow_db") ? title : [],
+    );
+  host.powerOff();
+  scene.cluster.run(3 * MINUTE_MS);
+  host.powerOn();
+  scene.cluster.run(4 * MINUTE_MS);
+  expect(resolved()).toEqual([]);
+  scene.cluster.run(3 * MINUTE_MS);
+  expect(resolved()).toHaveLength(1);
+});

@@ -69,6 +69,7 @@ const clusterProblemSchema = z
       hasFailedUpdate: optional(z.literal(true)),
     }),
     problemVariant("service_out_of_memory", {}),
+    problemVariant("service_starting", {}),
     problemVariant("service_rolled_back", {
       /** A task of the failed version that has logs. */
       taskId: optional(text),

@@ -67,7 +67,15 @@ export function dueReports(tracked: readonly TrackedProblem[], nowMs: number): r
     const isIndependent = entry.reported === undefined && hasPersistedIndependently(entry, nowMs);
     if (cause !== undefined && !isIndependent && !isUnreportedErrorConsequence(entry, cause)) return [];
     const consequences = consequencesByCause.get(entry) ?? [];
-    return [{ kind, entry, consequences: consequences.filter(({ isPresent }) => isPresent !== (kind === "resolved")) }];
+    // The end of a problem keeps moving to the present while its service is still starting.
+    const hasEnded = ({ isPresent, sinceMs }: TrackedProblem): boolean => !isPresent && sinceMs < nowMs;
+    return [
+      {
+        kind,
+        entry,
+        consequences: consequences.filter((one) => (kind === "resolved" ? hasEnded(one) : one.isPresent)),
+      },
+    ];
   });
   const listedConsequences = new Set(reports.flatMap(({ consequences }) => consequences));
   return alternateStacks(reports.filter(({ entry }) => !listedConsequences.has(entry))).sort(

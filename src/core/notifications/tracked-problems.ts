@@ -5,6 +5,7 @@
 // neither a restart nor a clock adjustment makes a short problem look long.
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import { separateStarts } from "../problems/starting-services.ts";
 
 export const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
@@ -65,16 +66,17 @@ export type Observation = {
 
 /** Updates the entries with the current problems. Present problems come first, in the order of the observation. */
 export function trackProblems(tracked: readonly TrackedProblem[], observation: Observation): readonly TrackedProblem[] {
-  const { problems, drainedNodeIds, nowMs, now } = observation;
+  const { drainedNodeIds, nowMs, now } = observation;
+  const { problems, startingIds } = separateStarts(observation.problems);
   const entries = new Map(tracked.map((entry) => [entry.problem.id, dropOldHistory(entry, nowMs)]));
   const presentIds = new Set(problems.map(({ id }) => id));
   const downNodeIds = problems.filter(({ kind }) => kind === "node_down").map(({ subject }) => subject.id);
-  const unobservedNodeIds = new Set([...downNodeIds, ...drainedNodeIds]);
+  const unobservedIds = new Set([...downNodeIds, ...drainedNodeIds, ...startingIds]);
   const absent = [...entries.values()]
     .filter(({ problem }) => !presentIds.has(problem.id))
     // The problems of a node are hidden while it is down or drained, which does not mean that they have ended.
     .map((entry) =>
-      entry.reported !== undefined && unobservedNodeIds.has(entry.problem.subject.id)
+      entry.reported !== undefined && unobservedIds.has(entry.problem.subject.id)
         ? { ...entry, isPresent: false, sinceMs: nowMs, endedAt: now }
         : markAbsent(entry, observation),
     )

@@ -31,6 +31,7 @@ import { routeErrorProblems } from "./route-errors.ts";
 import { withUnservedRoutes } from "./routes.ts";
 import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";
 import { standbyProblems } from "./standby.ts";
+import { startingProblems } from "./starting-services.ts";
 import { grantProblems, tokenProblems } from "./tokens.ts";
 import { deletionProblems, type RemovedNodeOptions, volumeProblems } from "./volumes.ts";
 
@@ -75,6 +76,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...views.services.flatMap((service) =>
       serviceProblems(service).map((problem) => withUnservedRoutes(problem, service)),
     ),
+    ...views.services.flatMap((service) => startingProblems(service, tasksByService.get(service.id) ?? [])),
     ...views.serviceRecords.flatMap((records) => serviceWarnings(records, nowMs)),
     ...views.serviceRecords.flatMap((records) => routeErrorProblems(records, views.services, views.routeErrors, nowMs)),
     ...(views.placementProblems ?? []),

@@ -3,6 +3,7 @@
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { EventDraft } from "../model/records.ts";
+import { separateStarts } from "./starting-services.ts";
 
 /** The event `problem.started` of each problem that has not ended, by the problem's ID. */
 export type OpenProblems = ReadonlyMap<string, EventDraft>;
@@ -17,12 +18,14 @@ export function applyProblemEvents(before: OpenProblems, events: readonly EventD
   return open;
 }
 
-export function problemEvents(open: OpenProblems, problems: readonly ClusterProblem[]): readonly EventDraft[] {
+export function problemEvents(open: OpenProblems, all: readonly ClusterProblem[]): readonly EventDraft[] {
+  const { problems, startingIds } = separateStarts(all);
   const currentIds = new Set(problems.map(({ id }) => id));
   // While a node is down, davit cannot observe the node's other problems, so they do not count as ended.
   const downNodeIds = problems.flatMap(({ kind, subject }) => (kind === "node_down" ? [subject.id] : []));
+  const unobservedIds = new Set([...downNodeIds, ...startingIds]);
   const ended = [...open.values()].filter(
-    ({ subject, data }) => !currentIds.has(subject.id) && !downNodeIds.includes(String(data?.["subjectId"])),
+    ({ subject, data }) => !currentIds.has(subject.id) && !unobservedIds.has(String(data?.["subjectId"])),
   );
   return [...ended.map(endEvent), ...problems.filter(({ id }) => !open.has(id)).map(startEvent)];
 }

@@ -111,11 +111,11 @@ test("a running task is not reported as crash-looping because of crashes that we
   expect(await problemsOf(serving)).toEqual([]);
 });
 
-test("a task that neither fails nor becomes healthy is reported as a problem after ten minutes", async () => {
+test("a task that neither fails nor becomes healthy counts as starting, and as too slow after ten minutes", async () => {
   const serving = await serveShop(WEB);
   report(serving, { state: "preparing" });
   serving.backend.model.nowMs += 9 * MINUTE_MS;
-  expect(await problemsOf(serving)).toEqual([]);
+  expect(await problemsOf(serving)).toMatchObject([{ kind: "service_starting", severity: "warning" }]);
   serving.backend.model.nowMs += 2 * MINUTE_MS;
   expect(await problemsOf(serving)).toMatchObject([{ cause: "slow_start", summary: "is not healthy yet" }]);
 });
