@@ -77,6 +77,7 @@ export const PARTS: readonly Part[] = [
   {
     ...unit(
       "root-unit",
+      "test/agent/state/full-disk-writes.*",
       "test/agent/volumes/*/{archives,moment,transfer}.*",
       "test/coordinator/volumes/clients/restic-*",
       "test/store/durability.*",

@@ -79,6 +79,7 @@ export class Host implements NetworkMachine {
   fetchImage: AgentPorts["fetchImage"];
   onAgentLoaded: (core: AgentCore, ports: AgentPorts) => void = () => {};
   isMemoryLow = false;
+  usage: AgentPorts["usage"];
   /** Whether the host's firewall drops new connections from its peers. Established ones continue. */
   dropsMeshInput = false;
   /** Whether the host's containers and clients exchange traffic with other nodes. */
@@ -263,6 +264,7 @@ export class Host implements NetworkMachine {
       },
       readNodeInfo: async () => this.facts(),
       readResources: () => this.#resources(),
+      usage: this.usage,
       networkControllers: this.rules.partsOf(lifetime),
       peers: {
         links: new SimPeerLinks(this.#simulation, this, lifetime),

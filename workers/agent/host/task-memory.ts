@@ -1,6 +1,7 @@
 // Reads the memory of the host and of its containers from /proc and cgroup v1 or v2, and kills a container's processes.
 // Nothing here starts a program or asks Docker, because a host that lacks memory is too slow for both.
 
+import { writeFileSync } from "node:fs";
 import { tryRead, readTextOrEmpty } from "#disk/read-file.ts";
 import type { EngineContainer } from "#ports/container-engine.ts";
 import { meminfoBytes } from "./proc.ts";
@@ -19,6 +20,8 @@ export interface MemoryReader {
   readContainer(container: Container): number | undefined;
   /** The names of the container's first processes. */
   programsOf(container: Container): readonly string[];
+  /** Sets `oom_score_adj` of all its processes. Their later children inherit it. */
+  setOomScore(container: Container, score: number): void;
   kill(container: Container): void;
 }
 
@@ -68,6 +71,10 @@ export function createMemoryReader(root: string, kill: (pid: number) => void): M
       processesOf(container)
         .slice(0, MAX_NAMED_PROCESSES)
         .map((pid) => readTextOrEmpty(`${root}/proc/${pid}/comm`).trim()),
+    setOomScore(container, score) {
+      for (const pid of processesOf(container))
+        tryRead(() => writeFileSync(`${root}/proc/${pid}/oom_score_adj`, String(score)));
+    },
     kill(container) {
       // A process may have ended by itself meanwhile.
       for (const pid of processesOf(container)) tryRead(() => kill(pid));

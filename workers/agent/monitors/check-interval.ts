@@ -2,11 +2,10 @@
 
 /** A program can take about this much in a millisecond. */
 const FASTEST_BYTES_PER_MS = 1024 ** 2;
-const MIN_INTERVAL_MS = { shrinking: 100, steady: 500 } as const;
+const MIN_INTERVAL_MS = 100;
 const MAX_INTERVAL_MS = 10_000;
 
 /** `roomBytes` is what can still be taken before something must be done. */
-export function checkIntervalMs(roomBytes: number, isShrinking: boolean): number {
-  const minimumMs = MIN_INTERVAL_MS[isShrinking ? "shrinking" : "steady"];
-  return Math.min(MAX_INTERVAL_MS, Math.max(minimumMs, roomBytes / FASTEST_BYTES_PER_MS));
+export function checkIntervalMs(roomBytes: number): number {
+  return Math.min(MAX_INTERVAL_MS, Math.max(MIN_INTERVAL_MS, roomBytes / FASTEST_BYTES_PER_MS));
 }

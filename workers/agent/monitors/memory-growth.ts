@@ -10,7 +10,6 @@ export type MemoryUser = {
   readonly bytes: number;
   /** Absent while the task is starting. */
   readonly baseline: Baseline | undefined;
-  readonly ageMs: number;
   /** A task may use its reservation, so growth up to it does not count. */
   readonly reservedBytes: number;
   readonly isDatabase: boolean;
@@ -20,10 +19,8 @@ export type MemoryUser = {
 export type MemoryLevel = "roomy" | "short" | "critical";
 
 const BASELINE_MS = 12 * 3_600_000;
-/** What a program takes in its first moments is its size, and no growth. */
+/** What a program takes in its first moments is its size, and no growth, unless memory is scarce already. */
 export const START_MS = 30_000;
-/** A leak that is quicker than the samples hides in its baseline. Up to this age, its whole size can count. */
-const YOUNG_MS = 600_000;
 const SHORT = { fraction: 0.05, maxBytes: 256 * 1024 ** 2 } as const;
 /** The kernel counts the code of running programs as available, so a host can stall with this much left. */
 const STALL = { fraction: 0.15, maxBytes: 1024 ** 3 } as const;
@@ -39,14 +36,24 @@ function partOf(
   return Math.min(totalBytes * fraction, maxBytes);
 }
 
-/** Returns how much can still be taken before the host may stall. */
+/** Whether the host may stall. */
+export function isScarce({ availableBytes, totalBytes }: HostMemory): boolean {
+  return availableBytes < partOf(totalBytes, STALL);
+}
+
+/** Returns how much can still be taken before memory is short. */
 export function memoryRoomBytes({ availableBytes, totalBytes }: HostMemory): number {
-  return availableBytes - partOf(totalBytes, STALL);
+  return availableBytes - partOf(totalBytes, SHORT);
+}
+
+/** While memory is scarce, the tasks are read again whenever this much more is taken. */
+export function memoryStepBytes({ totalBytes }: HostMemory): number {
+  return partOf(totalBytes, MIN_GROWTH) / 3;
 }
 
 export function memoryLevel(memory: HostMemory, stalledFraction: number): MemoryLevel {
   const shortBytes = partOf(memory.totalBytes, SHORT);
-  const isStalled = memoryRoomBytes(memory) < 0 && stalledFraction >= MIN_STALLED_FRACTION;
+  const isStalled = isScarce(memory) && stalledFraction >= MIN_STALLED_FRACTION;
   if (memory.availableBytes < shortBytes / 2 || (isStalled && memory.availableBytes < shortBytes)) return "critical";
   return isStalled || memory.availableBytes < shortBytes ? "short" : "roomy";
 }
@@ -71,15 +78,11 @@ export function mostGrownUser<User extends MemoryUser>(
   outsideGrowthBytes: number,
 ): { readonly user: User; readonly growthBytes: number } | undefined {
   const minBytes = Math.max(partOf(totalBytes, MIN_GROWTH), outsideGrowthBytes / 2);
-  const sinceBaseline = ({ baseline, bytes }: User): number => (baseline ? growthOver(baseline, bytes) : bytes);
-  const sinceStart = ({ ageMs, bytes }: User): number => (ageMs < YOUNG_MS ? bytes : 0);
-  for (const isDatabase of [false, true])
-    for (const growthOf of [sinceBaseline, sinceStart]) {
-      const [first] = users
-        .filter((user) => user.isDatabase === isDatabase)
-        .map((user) => ({ user, growthBytes: Math.min(growthOf(user), user.bytes - user.reservedBytes) }))
-        .toSorted((a, b) => b.growthBytes - a.growthBytes);
-      if (first !== undefined && first.growthBytes >= minBytes) return first;
-    }
-  return undefined;
+  return users
+    .map((user) => ({
+      user,
+      growthBytes: Math.min(growthOver(user.baseline, user.bytes), user.bytes - user.reservedBytes),
+    }))
+    .filter(({ growthBytes }) => growthBytes >= minBytes)
+    .toSorted((a, b) => Number(a.user.isDatabase) - Number(b.user.isDatabase) || b.growthBytes - a.growthBytes)[0];
 }

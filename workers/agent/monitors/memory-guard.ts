@@ -1,5 +1,5 @@
 // Ends the task that has grown most when the host's memory is about to run out (memory-growth.ts). It kills the
-// processes itself, because Docker is slow on such a host. It changes no setting of any container.
+// processes itself, because Docker is slow on such a host.
 
 import { deepEqual } from "#core/base/canonical.ts";
 import { reasonOf } from "#core/base/errors.ts";
@@ -13,7 +13,10 @@ import { type GuardContext, roundedBytes, type TaskContainer } from "./guard-con
 import {
   type Baseline,
   growthOver,
+  isScarce,
+  type MemoryLevel,
   memoryLevel,
+  memoryStepBytes,
   memoryRoomBytes,
   type MemoryUser,
   mostGrownUser,
@@ -23,7 +26,7 @@ import {
 
 const SAMPLE_MS = 30_000;
 /** While memory is short and nothing can be done, the tasks are read at most this often. */
-const SHORT_SAMPLE_MS = 250;
+const SHORT_SAMPLE_MS = 2_000;
 /** A stall is measured over at least this time. */
 const STALL_MS = 500;
 /** A killed task's memory returns within this time. Until it has, no other task is ended. */
@@ -33,6 +36,8 @@ const RETRY_MS = 10_000;
 const OUTSIDE = "";
 /** With this score, the kernel never kills a process. */
 const EXEMPT_OOM_SCORE = -1_000;
+/** The kernel takes such a process for smaller than it is, by half of the host's memory. */
+const DATABASE_OOM_SCORE = -500;
 
 type Sample = TaskContainer & { readonly key: string; readonly bytes: number; readonly ageMs: number };
 
@@ -42,8 +47,8 @@ export class MemoryGuard {
   readonly #loop: Loop;
   readonly #startBootMs: number;
   #baselines: ReadonlyMap<string, Baseline> = new Map();
-  #sampledBootMs = -Infinity;
-  #availableBytes = Infinity;
+  #databaseKeys: ReadonlySet<string> = new Set();
+  #sampled: { readonly atMs: number; readonly availableBytes: number; readonly level: MemoryLevel } | undefined;
   #stall: { readonly atMs: number; readonly stalledMs: number; readonly fraction: number } | undefined;
   #killed: { readonly key: string; readonly atMs: number } | undefined;
   /** Set while memory is short. */
@@ -72,23 +77,32 @@ export class MemoryGuard {
   #check(): number {
     const nowMs = this.#context.clock.bootMs();
     const memory = this.#reader.readHost();
-    const roomBytes = memoryRoomBytes(memory);
-    const level = memoryLevel(memory, roomBytes < 0 ? this.#stalledFraction(nowMs) : 0);
-    if (roomBytes >= 0) this.#stall = undefined;
-    const isShrinking = memory.availableBytes < this.#availableBytes;
-    this.#availableBytes = memory.availableBytes;
-    if (nowMs - this.#sampledBootMs >= (level === "roomy" ? SAMPLE_MS : SHORT_SAMPLE_MS)) {
+    const level = memoryLevel(memory, isScarce(memory) ? this.#stalledFraction(nowMs) : 0);
+    if (this.#isSampleDue(memory, level, nowMs)) {
+      this.#sampled = { atMs: nowMs, availableBytes: memory.availableBytes, level };
       const samples = this.#sample(memory, nowMs);
-      const grown = roomBytes < 0 ? this.#findMostGrown(samples, memory) : undefined;
-      const isReleasing = samples.some(
-        ({ key }) => key === this.#killed?.key && nowMs - this.#killed.atMs < RELEASE_MS,
-      );
-      const mayEnd = level === "critical" || (level === "short" && grown?.user.isDatabase === false);
-      if (grown !== undefined && mayEnd && !isReleasing) this.#end(grown.user, grown.growthBytes, nowMs);
-      else this.#publish(grown && { service: grown.user.task.serviceName, bytes: roundedBytes(grown.user.bytes) });
+      if (isScarce(memory)) this.#relieve(samples, memory, level);
     }
-    if (roomBytes >= 0) this.#publish(undefined);
-    return checkIntervalMs(roomBytes, isShrinking);
+    if (!isScarce(memory)) {
+      this.#stall = undefined;
+      this.#publish(undefined);
+    }
+    return checkIntervalMs(memoryRoomBytes(memory));
+  }
+
+  #isSampleDue(memory: HostMemory, level: MemoryLevel, nowMs: number): boolean {
+    const last = this.#sampled;
+    if (last?.level !== level || nowMs - last.atMs >= (level === "roomy" ? SAMPLE_MS : SHORT_SAMPLE_MS)) return true;
+    return isScarce(memory) && Math.abs(last.availableBytes - memory.availableBytes) >= memoryStepBytes(memory);
+  }
+
+  #relieve(samples: readonly Sample[], memory: HostMemory, level: MemoryLevel): void {
+    const nowMs = this.#context.clock.bootMs();
+    if (samples.some(({ key }) => key === this.#killed?.key && nowMs - this.#killed.atMs < RELEASE_MS)) return;
+    const grown = this.#findMostGrown(samples, memory);
+    const mayEnd = level === "critical" || (level === "short" && grown?.user.isDatabase === false);
+    if (grown !== undefined && mayEnd) this.#end(grown.user, grown.growthBytes, nowMs);
+    else this.#publish(grown && { service: grown.user.task.serviceName, bytes: roundedBytes(grown.user.bytes) });
   }
 
   #stalledFraction(atMs: number): number {
@@ -101,7 +115,6 @@ export class MemoryGuard {
 
   /** Reads all running containers, and updates their baselines. */
   #sample(memory: HostMemory, nowMs: number): readonly Sample[] {
-    this.#sampledBootMs = nowMs;
     const wallMs = this.#context.clock.nowMs();
     const samples = this.#context.containers().flatMap(({ task, container }) => {
       const { id, startedAtMs = wallMs } = container;
@@ -114,10 +127,22 @@ export class MemoryGuard {
     const outside = { key: OUTSIDE, bytes: outsideBytes(memory, samples), ageMs: nowMs - this.#startBootMs };
     this.#baselines = new Map(
       [...samples, outside]
-        .filter(({ ageMs }) => ageMs >= START_MS)
+        .filter(({ key, ageMs }) => ageMs >= START_MS || isScarce(memory) || this.#baselines.has(key))
         .map(({ key, bytes }) => [key, withUse(this.#baselines.get(key), bytes, nowMs)]),
     );
+    this.#databaseKeys = new Set(
+      samples.filter((one) => this.#databaseKeys.has(one.key) || this.#spareIfDatabase(one)).map(({ key }) => key),
+    );
     return samples;
+  }
+
+  /** A leak can be quicker than this guard. The kernel must then not choose the database either. */
+  #spareIfDatabase({ task, container }: Sample): boolean {
+    if (!this.#reader.programsOf(container).some(isDatabaseServer)) return false;
+    // A confined stack needs a grant for such a score, and could give any program a database's name.
+    if (task.container.runtime.oomScoreAdj === undefined && task.isConfined !== true)
+      this.#reader.setOomScore(container, DATABASE_OOM_SCORE);
+    return true;
   }
 
   #findMostGrown(
@@ -128,7 +153,7 @@ export class MemoryGuard {
       const { task, container, key } = sample;
       const { oomScoreAdj = 0, oomKillDisable } = task.container.runtime;
       if (oomKillDisable === true || oomScoreAdj === EXEMPT_OOM_SCORE || container.state !== "running") return [];
-      const isDatabase = oomScoreAdj < 0 || this.#reader.programsOf(container).some(isDatabaseServer);
+      const isDatabase = oomScoreAdj < 0 || this.#databaseKeys.has(key);
       const reservedBytes = task.resources.reservations.memoryBytes;
       return { ...sample, baseline: this.#baselines.get(key), reservedBytes, isDatabase };
     });
