@@ -26,7 +26,12 @@ type Setup = {
 
 function serviceNamed(name: string, needs?: string, changes: Partial<TaskTemplate> = {}): ServiceSpec {
   const spec = serviceOf("shop", name, { replicas: 1, image: `${name}:1`, volume: `shop_${name}`, template: changes });
-  const dependency = { service: `shop_${needs}`, condition: "service_started", required: true, restart: false } as const;
+  const dependency = {
+    service: `shop_${needs}`,
+    condition: "service_started",
+    required: true,
+    restart: false,
+  } as const;
   return needs === undefined ? spec : { ...spec, dependsOn: [dependency] };
 }
 

@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { ServiceView } from "#contract/services/services.ts";
 import { pushVersions, request } from "../apps/images.ts";
-import { type Cluster, startCluster } from "../harness/cluster.ts";
+import { type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { LabStack } from "../harness/stack.ts";
 
@@ -42,9 +42,14 @@ test("an image that its registry has lost passes from node to node, until the la
   await moveTo(stack, "n1");
 
   // The copy is found again after a reboot, when no other node has the image.
+  const [before] = await stack.tasks("db");
   await lab.crash("n1");
   await lab.start("n1");
-  await stack.untilHealthy("db", 1, ["n1"]);
+  await waitUntil("the task runs again", 90_000, async () =>
+    (await stack.tasks("db")).some(
+      ({ attempt, healthy, id }) => healthy === true && (attempt > 1 || id !== before?.id),
+    ),
+  );
 
   await lab.registryUp();
   await davit("stop", "reg_db");
