@@ -19,8 +19,8 @@ const growing =
     Math.min(most, start + Math.max(0, seconds - afterSeconds) * perSecond);
 
 /** The host has 2,000 MiB of disk and 1,000 MiB of memory. */
-function start(services: Readonly<Record<string, Appetite & ServiceChanges>>) {
-  const cluster = new Cluster({ seed: "runaway", nodes: 1 });
+function start(services: Readonly<Record<string, Appetite & ServiceChanges>>, nodes = 1) {
+  const cluster = new Cluster({ seed: "runaway", nodes });
   const host = cluster.nodes[0] ?? expect.fail("there is a node");
   const usage = (host.usage = new SimUsage(host.engine));
   cluster.start();
@@ -93,6 +93,13 @@ describe("the disk", () => {
     usage.otherFiles = 0;
     run(20_000);
     expect([tasksOf("log").length, statusOf("log")?.healthy, usage.freeDisk < 1_200]).toEqual([1, true, true]);
+  });
+
+  test("a task that was stopped for the disk does not go on to another node", () => {
+    const { cluster, run, tasksOf, statusOf } = start({ log: LOG }, 2);
+    run(20 * MINUTE);
+    expect([tasksOf("log").length, statusOf("log")?.state]).toEqual([1, "failed"]);
+    expect(cluster.nodes.flatMap(({ engine }) => engine.running)).toEqual([]);
   });
 
   test.each([14, 300])("an import of 80 percent of the disk at %d MiB a second is not touched", (perSecond) => {
