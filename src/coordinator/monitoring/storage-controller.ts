@@ -5,8 +5,8 @@
 
 import { DiskFullError } from "#core/base/errors.ts";
 import { RESERVE_BYTES } from "#core/facts/cluster/reserve-use.ts";
+import type { DiskSpace } from "#core/model/nodes/low-disk.ts";
 import type { StorageStatus } from "#core/problems/coordinator.ts";
-import type { DiskSpace } from "#core/problems/disks.ts";
 import type { DiskReserve } from "#disk/reserve.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 

@@ -1,11 +1,12 @@
-// Finds the problems of the coordinator's own storage: a disk that is nearly full or has no room for images, and a
-// store that cannot be written. Pure.
+// Finds the problems of the coordinator itself: a disk that is nearly full or has no room for images, a store that
+// cannot be written, and a controller that keeps failing. Pure.
 
+import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { bytesFreedBy, spareImages } from "../commands/images/image-space.ts";
+import { type DiskSpace, lowDiskReason } from "../model/nodes/low-disk.ts";
 import { UPLOAD_RESERVE_BYTES } from "../model/services/image.ts";
 import type { State } from "../model/world.ts";
-import { type DiskSpace, lowDiskReason } from "./disks.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
 export type StorageStatus = {
@@ -66,4 +67,24 @@ export function storageProblems(
       }),
     );
   return problems;
+}
+
+/**
+ * The number of consecutive failures before a controller is reported. Controllers retry automatically, so one or two
+ * failures are no problem.
+ */
+const MIN_FAILURES = 3;
+
+export function controllerProblems({ name, lastRun, failures }: ControllerStatus): readonly ClusterProblem[] {
+  if (failures < MIN_FAILURES) return [];
+  return [
+    createProblem(subjectOf("controller", { id: name, name }), {
+      kind: "controller_failing",
+      severity: "error",
+      summary: `has failed ${failures} times in a row`,
+      reason: lastRun?.error ?? "",
+      remedy: "Read the coordinator's log and remove the cause; the controller tries again by itself.",
+      failures,
+    }),
+  ];
 }

@@ -8,8 +8,8 @@ import { withBrackets } from "../base/ip-address.ts";
 import { quoteWord } from "../base/shell-word.ts";
 import type { CoordinatorPause } from "../lease/acceptance.ts";
 import { isOutdated, PREVIOUS_RELEASE } from "../model/features.ts";
+import { lowDiskReason } from "../model/nodes/low-disk.ts";
 import { conditionTexts, describeCondition } from "../model/nodes/node-conditions.ts";
-import { lowDiskReason } from "./disks.ts";
 import { withGrowth } from "./growth.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 

@@ -12,7 +12,7 @@ import { listOf } from "#core/model/lists.ts";
 import type { Message } from "#core/notifications/message.ts";
 import type { SendFailure } from "#core/notifications/outbox.ts";
 import { channelProblems } from "#core/problems/channels.ts";
-import { controllerProblems } from "#core/problems/controllers.ts";
+import { controllerProblems } from "#core/problems/coordinator.ts";
 import { createSystemRandom } from "#system/random.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";

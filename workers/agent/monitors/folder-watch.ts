@@ -1,7 +1,7 @@
 // Measures some folders of tasks whenever their disk's free space has changed by a step, and keeps the samples. A disk
 // that does not change costs nothing.
 
-import { lowDiskReason } from "#core/problems/disks.ts";
+import { lowDiskReason } from "#core/model/nodes/low-disk.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Capacity } from "../host/resource-pressure.ts";
 import { type DiskSample, type GrownFolder, isSampleDue, mostGrownFolder, withSample } from "./disk-growth.ts";
