@@ -37,6 +37,8 @@ export class SimPair {
   lastCounted: PersistedCommit | undefined;
   /** How often a user has run `davit takeover`. */
   forcedCount = 0;
+  /** After a forced takeover, `standby add` has deleted the data of the other member, which nodes may have followed. */
+  hasReplacedRival = false;
   /** Called when a user forces a takeover. */
   onForced: () => void = () => {};
   /** Called for each frame that a member sends to an agent, even if it never arrives. */
@@ -146,6 +148,7 @@ export class SimPair {
       const nodes = { primary: this.hostOf(primary).id, standby: this.hostOf(standby).id };
       const identity = await memberOf(primary).addStandby({ ...nodes, ...(witness && { witness: witness.id }) });
       if (standby.file.files.get(MEMBER_FILE) === identity) return;
+      this.hasReplacedRival ||= this.wasForced;
       this.loseDisk(standby);
       // A refused coordinator may have started again during the command.
       if (this.current === standby) this.#turnTo(primary);
@@ -166,9 +169,14 @@ export class SimPair {
   /** Turns to the other of two coordinators, and runs the commands that its status names. */
   keepOther(): void {
     this.#turnTo(this.other);
+    this.resetRefusingNodes();
+    void this.addStandby();
+  }
+
+  /** Runs the manual's command on each node that has followed another coordinator. */
+  resetRefusingNodes(): void {
     for (const host of this.#nodes)
       if (this.current.running?.coordinator.refusalReasonOf(host.id) !== undefined) host.forgetCoordinator();
-    void this.addStandby();
   }
 
   /** Runs `davit standby rm`. The former standby keeps running, as if it could not be reached. */
