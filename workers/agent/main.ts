@@ -47,7 +47,7 @@ import { resolveImage } from "./http/images.ts";
 import { JoinTunnel } from "./http/join-tunnel.ts";
 import { serveHttpApi } from "./http/server.ts";
 import { serveLocalCommands } from "./http/status-socket.ts";
-import { createNodeImages, loadNodeFolders } from "./images/create-images.ts";
+import { createNodeImages, imagePortsOf, loadNodeFolders } from "./images/create-images.ts";
 import { type ImagePrunerContext, ImagePruner } from "./images/image-pruner.ts";
 import type { NodeFolders } from "./images/node-folders.ts";
 import type { NodeImages } from "./images/node-images.ts";
@@ -392,11 +392,8 @@ async function createComponents(
       cipher: createCipher(ensureSecretKey(`${paths.configDir}/secrets.key`)),
       verifier: createVerifier(() => issuerKeys.all),
       signer,
-      makeRoom: (isFull) => imagePruner.makeRoom(isFull),
-      fetchImage: (reference, onProgress) => images.fetch(reference, onProgress),
-      copyImage: (reference) => images.copyFromPeers(reference),
+      ...imagePortsOf(() => ({ images, imagePruner })),
       folders,
-      listStoredImages: () => images.list(),
       ...volumePortsOf(stores),
       logStore,
       issuerKeys,
@@ -420,8 +417,7 @@ async function createComponents(
   );
   const reporter = new HostReporter(core, facts, paths.stateDir);
   const imagePruner = createImagePruner(core, engine, disk, readImageDisk);
-  const wasUsed = (reference: string): Promise<boolean> => imagePruner.wasUsed(reference);
-  const images = createNodeImages(core, { engine, signer, verifierOf, wasUsed, downloadDir: paths.stateDir });
+  const images = createNodeImages(core, { engine, signer, verifierOf, imagePruner, downloadDir: paths.stateDir });
   return { core, facts, reporter, imagePruner, engine, ingress, images, folders, reserve };
 }
 

@@ -55,5 +55,6 @@ test("an image that its registry has lost passes from node to node, until the la
   await davit("stop", "reg_db");
   await lab.on("n1", "docker system prune -af");
   await davit("start", "reg_db", "--detach");
-  await stack.untilReason("db", /no other node has supplied it/);
+  await stack.untilReason("db", /was not found/);
+  expect(await davit("status")).toContain("no other node has supplied it");
 }, 600_000);

@@ -11,7 +11,9 @@ import type { ContainerEngine, ImageArchives } from "#ports/container-engine.ts"
 import type { Hasher } from "#ports/hasher.ts";
 import { Loop } from "#ports/loop.ts";
 import type { AgentCore } from "../control/agent-core.ts";
+import type { AgentPorts } from "../control/agent-ports.ts";
 import { meshOf } from "../network/base/network-view.ts";
+import type { ImagePruner } from "./image-pruner.ts";
 import { NodeFolders } from "./node-folders.ts";
 import { NodeImages } from "./node-images.ts";
 import { PeerImageTransfer, type PeerImageTransferInput } from "./peer-images.ts";
@@ -22,8 +24,9 @@ import { PeerImageTransfer, type PeerImageTransferInput } from "./peer-images.ts
  */
 const RETRY_MS = 3_000;
 
-type CreateImagesInput = Pick<PeerImageTransferInput, "signer" | "verifierOf" | "downloadDir" | "wasUsed"> & {
+type CreateImagesInput = Pick<PeerImageTransferInput, "signer" | "verifierOf" | "downloadDir"> & {
   readonly engine: ContainerEngine & ImageArchives;
+  readonly imagePruner: ImagePruner;
 };
 
 /** Creates the node's image handling. The coordinator counts as connected while the node's lease is valid. */
@@ -42,6 +45,7 @@ export function createNodeImages(core: AgentCore, input: CreateImagesInput): Nod
     nodes,
     port: PEER_IMAGE_PORT,
     platform: process.arch === "arm64" ? "linux/arm64" : "linux/amd64",
+    wasUsed: (reference) => input.imagePruner.wasUsed(reference),
     newNonce: () => core.newNonce(),
   });
   const listenLoop = new Loop({
@@ -63,6 +67,18 @@ export function createNodeImages(core: AgentCore, input: CreateImagesInput): Nod
     assignedImages: () => [...core.assignments.tasks.values()].map((assignment) => assignment.container.image),
     fetchFromPeers: (reference, load) => peers.fetch(reference, load),
   });
+}
+
+/** `parts` is a getter, because they need the AgentCore that gets these ports. */
+export function imagePortsOf(
+  parts: () => { readonly images: NodeImages; readonly imagePruner: ImagePruner },
+): Pick<AgentPorts, "makeRoom" | "fetchImage" | "copyImage" | "listStoredImages"> {
+  return {
+    makeRoom: (isFull) => parts().imagePruner.makeRoom(isFull),
+    fetchImage: (reference, onProgress) => parts().images.fetch(reference, onProgress),
+    copyImage: (reference) => parts().images.copyFromPeers(reference),
+    listStoredImages: () => parts().images.list(),
+  };
 }
 
 /** `core` is a getter, because AgentCore needs the result of this function and so is created later. */
