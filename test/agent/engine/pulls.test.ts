@@ -148,3 +148,19 @@ describe("pull errors", () => {
     expect(classifyPullError(message)).toBe(fault);
   });
 });
+
+test("the copy of an image from another node is found and removed under the image's reference", async () => {
+  const reference = `app:1@sha256:${"a".repeat(64)}`;
+  const copyName = `copy.davit.invalid/app:1-${"a".repeat(32)}`;
+  let hasCopy = true;
+  engine = await startSocketEngine(({ url, method }) => {
+    if (!hasCopy || !url.includes(copyName)) return Response.json({ message: "No such image" }, { status: 404 });
+    hasCopy = method !== "DELETE";
+    return Response.json({ Id: "sha256:copy", RepoTags: [copyName] });
+  });
+  const docker = new DockerEngine(engine.socketPath);
+  expect((await docker.inspectImage(reference))?.id).toBe("sha256:copy");
+  expect(await docker.inspectImage("app:1")).toBeUndefined();
+  await docker.removeImage(reference);
+  expect(await docker.inspectImage(reference)).toBeUndefined();
+});

@@ -42,3 +42,13 @@ test.each<[string, string, (world: AgentWorld) => unknown]>([
 ])("no other node is asked for %s", async (_, image, prepare) => {
   expect((await startTask(image, prepare)).asked).toEqual([]);
 });
+
+test("no other node is asked for an image that this node has, although it must be pulled each time", async () => {
+  const world = new AgentWorld([PINNED]);
+  let askedCount = 0;
+  world.copyImage = async () => void askedCount++;
+  (await world.start()).engine.isRegistryDown = true;
+  const container = { ...taskAssignmentOf(1).container, image: PINNED, pullPolicy: "always" } as const;
+  await world.assign(taskAssignmentOf(1, { container }));
+  expect([world.status(1)?.state, askedCount]).toEqual(["running", 0]);
+});

@@ -53,6 +53,13 @@ test("the wait does not believe the last status of tasks whose node is silent", 
   expect(await waitBriefly(serving)).toEqual({ exitCode: 5, screen: expect.stringContaining("n1 is going down") });
 });
 
+test("the wait goes on for a global service that no node can run, although it wants no task", async () => {
+  const serving = await serveServices(serviceOf("shop", "all", { mode: { kind: "global" } }));
+  for (const node of ["n1", "n2"]) serving.backend.model.lose(asId(node));
+  serving.backend.run(30_000);
+  expect(await waitBriefly(serving)).toEqual({ exitCode: 5, screen: expect.stringContaining("shop_all (0 of 0") });
+});
+
 test("stopped services, services without replicas and jobs are neither starting nor awaited", async () => {
   const serving = await serveServices(WEB, serviceOf("shop", "none", { replicas: 0 }));
   await paste(serving, "davit stop shop_web");
