@@ -40,7 +40,9 @@ beforeAll(async () => {
   cluster = await startCluster({ lab, nodes: 3 });
   for (const kind of ["redis", "node"]) await pushVersions(lab, kind, "apps", [`${kind}-1`]);
   stack = new LabStack(cluster, "boot");
-  await stack.mustDeploy(servicesWith("sleep 15"), ["data"]);
+  // At a first start, `service_started` does not wait for the database's health.
+  const { neighbour: _neighbour, ...others } = servicesWith("sleep 15");
+  for (const services of [others, servicesWith("sleep 15")]) await stack.mustDeploy(services, ["data"]);
 }, 600_000);
 afterAll(() => cluster.down());
 
