@@ -211,7 +211,9 @@ describe("the memory", () => {
     const { usage, run, ended, growth } = start({ app: { memory: growing(100, 10, 60, most) } });
     run(3 * MINUTE);
     expect([ended(), growth()?.memory?.service]).toEqual([[], expected.length === 0 ? undefined : "shop_app"]);
-    run(3_000, () => void (usage.stalledMs += 50));
+    run(10_000, () => void (usage.stalledMs += 30));
+    expect(ended()).toEqual([]);
+    run(4_000, () => void (usage.stalledMs += 80));
     expect(ended()).toEqual(expected);
   });
 });

@@ -29,14 +29,23 @@ afterAll(() => cluster.down());
 
 /** The program waits for a file, so that each round begins when the test says so. */
 async function run(script: string) {
-  const code = `const fs = require("fs"), kept = []; setInterval(() => { if (fs.existsSync("/tmp/go")) { ${script} } }, 100); fs.rmSync("/tmp/go", { force: true })`;
+  const code = `const fs = require("fs"), kept = []; setInterval(() => { if (fs.existsSync("/tmp/go")) { ${script} } }, 100); fs.rmSync("/tmp/go", { force: true }); fs.writeFileSync("/tmp/ready", "")`;
   await submit(other, {
     app: { image: `${lab.registry}/apps:node-1`, command: ["node", "-e", code], stop_grace_period: "0s" },
   });
   await untilHealthy(other, "app");
 }
 
-const begin = () => davit(cluster, "service", "exec", "other_app", "touch", "/tmp/go");
+const begin = () =>
+  davit(
+    cluster,
+    "service",
+    "exec",
+    "other_app",
+    "sh",
+    "-c",
+    "until [ -e /tmp/ready ]; do sleep 1; done; mv /tmp/ready /tmp/go",
+  );
 
 async function memoryOf(name: string) {
   return Number(await lab.on("n1", `awk '/^${name}:/ { print $2 }' /proc/meminfo`));
@@ -94,11 +103,6 @@ test.each([
     const sizes = [
       ...(await davit(cluster, "events", "--type", "task.failed")).matchAll(/had grown most: by \d+ MiB to (\d+) MiB/g),
     ];
-    console.log(
-      await davit(cluster, "events", "--type", "task.failed"),
-      await davit(cluster, "status"),
-      await lab.on("n1", "cat /proc/pressure/memory; free -m"),
-    );
     expect(Math.max(...sizes.map(([, size]) => Number(size))) * 1024).toBeLessThan(database);
     expect(await lab.on("n1", "grep oom_kill /proc/vmstat")).toBe("oom_kill 0");
     await other.remove();

@@ -24,8 +24,8 @@ export const START_MS = 30_000;
 const SHORT = { fraction: 0.05, maxBytes: 256 * 1024 ** 2 } as const;
 /** The kernel counts the code of running programs as available, so a host can stall with this much left. */
 const STALL = { fraction: 0.15, maxBytes: 1024 ** 3 } as const;
-/** The part of the time in which no program could work for lack of memory. */
-const MIN_STALLED_FRACTION = 0.2;
+/** The part of the time in which no program could work for lack of memory. Dropping cached files takes less. */
+const MIN_STALLED_FRACTION = 0.5;
 /** Ending a task that has grown less would not help for long. */
 const MIN_GROWTH = { fraction: 0.03, maxBytes: 128 * 1024 ** 2 } as const;
 

@@ -27,8 +27,8 @@ import {
 const SAMPLE_MS = 30_000;
 /** While memory is short and nothing can be done, the tasks are read at most this often. */
 const SHORT_SAMPLE_MS = 2_000;
-/** A stall is measured over at least this time. */
-const STALL_MS = 500;
+/** A stall is measured over at least this time, which is well below a node's lease. */
+const STALL_MS = 1_500;
 /** A killed task's memory returns within this time. Until it has, no other task is ended. */
 const RELEASE_MS = 10_000;
 const RETRY_MS = 10_000;
