@@ -31,6 +31,12 @@ export class Neighbours {
       image,
       command: ["postgres", ...postgresArgs],
       environment: { POSTGRES_DB: "app" },
+      healthcheck: {
+        test: "psql -h 127.0.0.1 -U postgres -c 'select 1'",
+        interval: "10s",
+        timeout: "10m",
+        start_period: "15m",
+      },
       volumes: ["data:/var/lib/postgresql/data"],
       ...on(this.#node),
     };

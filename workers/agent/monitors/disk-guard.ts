@@ -25,8 +25,8 @@ const LARGE_FRACTION = 0.01;
 const DATA_WATCH_FRACTION = 0.3;
 /** The rate of growth is measured over at least this time, because programs write in bursts. */
 const RATE_MS = 2_000;
-/** A disk that is not shrinking is read at most this often, however little room it has. */
-const STEADY_INTERVAL_MS = 1_000;
+/** Ordinary logs and databases write less. */
+const MIN_SHRINKING_BYTES_PER_MS = 1024;
 const RETRY_MS = 10_000;
 
 export class DiskGuard {
@@ -89,7 +89,7 @@ export class DiskGuard {
     const isOwn =
       own !== undefined && own.share >= Math.max(MIN_SHARE_TO_NAME, Math.min(data?.share ?? 0, MIN_SHARE_TO_STOP));
     this.#publish(isOwn ? ownGrowth : this.#describeData(data), this.#shortageOf(disk));
-    return Math.max(checkIntervalMs(disk.free - keptBytes), bytesPerMs > 0 ? 0 : STEADY_INTERVAL_MS);
+    return checkIntervalMs(disk.free - keptBytes, bytesPerMs >= MIN_SHRINKING_BYTES_PER_MS);
   }
 
   #measureRate({ free: freeBytes }: Capacity): number {

@@ -27,6 +27,8 @@ import {
 const SAMPLE_MS = 30_000;
 /** While memory is short and nothing can be done, the tasks are read at most this often. */
 const SHORT_SAMPLE_MS = 2_000;
+/** After a clear drop, the memory is read more often for this long. */
+const SHRINKING_MS = 5_000;
 /** A stall is measured over at least this time, which is well below a node's lease. */
 const STALL_MS = 1_500;
 /** A killed task's memory returns within this time. Until it has, no other task is ended. */
@@ -47,6 +49,8 @@ export class MemoryGuard {
   readonly #loop: Loop;
   readonly #startBootMs: number;
   #baselines: ReadonlyMap<string, Baseline> = new Map();
+  #availableBytes = 0;
+  #shrankBootMs = -Infinity;
   #databaseKeys: ReadonlySet<string> = new Set();
   #sampled: { readonly atMs: number; readonly availableBytes: number; readonly level: MemoryLevel } | undefined;
   #stall: { readonly atMs: number; readonly stalledMs: number; readonly fraction: number } | undefined;
@@ -87,7 +91,9 @@ export class MemoryGuard {
       this.#stall = undefined;
       this.#publish(undefined);
     }
-    return checkIntervalMs(memoryRoomBytes(memory));
+    if (this.#availableBytes - memory.availableBytes >= memoryStepBytes(memory)) this.#shrankBootMs = nowMs;
+    this.#availableBytes = memory.availableBytes;
+    return checkIntervalMs(memoryRoomBytes(memory), nowMs - this.#shrankBootMs < SHRINKING_MS);
   }
 
   #isSampleDue(memory: HostMemory, level: MemoryLevel, nowMs: number): boolean {
