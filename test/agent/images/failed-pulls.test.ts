@@ -45,10 +45,10 @@ test.each<[string, string, (world: AgentWorld) => unknown]>([
 
 test("no other node is asked for an image that this node has, although it must be pulled each time", async () => {
   const world = new AgentWorld([PINNED]);
-  let askedCount = 0;
-  world.copyImage = async () => void askedCount++;
+  const asked: string[] = [];
+  world.copyImage = async (reference) => void asked.push(reference);
   (await world.start()).engine.isRegistryDown = true;
   const container = { ...taskAssignmentOf(1).container, image: PINNED, pullPolicy: "always" } as const;
   await world.assign(taskAssignmentOf(1, { container }));
-  expect([world.status(1)?.state, askedCount]).toEqual(["running", 0]);
+  expect([world.status(1)?.state, asked]).toEqual(["running", []]);
 });
