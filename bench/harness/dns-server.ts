@@ -46,7 +46,12 @@ const mesh = {
   nodes: [],
 } as const;
 const zone = new Zone({ mesh, services, node: { nodeId: asId<"node">("n1") } as never }, (items) => items);
-const knowledge = { zone, responder: new Responder(zone), customDnsServersOf: () => undefined };
+const knowledge = {
+  zone,
+  responder: new Responder(zone),
+  customDnsServersOf: () => undefined,
+  withOwnSearch: new Set<string>(),
+};
 const clock = createSystemClock();
 const forwarder = new Forwarder(clock, "/dev/null", () => new Set());
 await listen(host, Number(port), () => knowledge, forwarder, clock);

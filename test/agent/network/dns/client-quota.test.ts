@@ -39,7 +39,12 @@ test("the name server answers a container over TCP while another one holds all t
   const endpoints = [flooder, other].map((address) => ({ ...endpoint(1, 10), address }));
   const services = [serviceRoutes("shop", "web", { address: "10.210.224.1", endpoints })];
   const zone = new Zone({ mesh: meshOf(1), services, node: { nodeId: asId<"node">("n1") } as never }, (items) => items);
-  const state = { zone, responder: new Responder(zone), customDnsServersOf: () => [] };
+  const state = {
+    zone,
+    responder: new Responder(zone),
+    customDnsServersOf: () => [],
+    withOwnSearch: new Set<string>(),
+  };
   const clock = new FakeClock();
   const probe = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data: () => {} } });
   const { port } = probe;

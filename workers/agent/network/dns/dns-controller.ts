@@ -66,7 +66,12 @@ export class DnsController implements NetworkController {
     const servers = new Map(view.tasks.flatMap(customDnsEntries));
     this.#gateways = new Set(view.mesh.nodes.map(({ subnet }) => gatewayOf(subnet)));
     const zone = new Zone(view, (items) => this.#rotate(items));
-    this.#state = { zone, responder: new Responder(zone), customDnsServersOf: (address) => servers.get(address) };
+    this.#state = {
+      zone,
+      responder: new Responder(zone),
+      customDnsServersOf: (address) => servers.get(address),
+      withOwnSearch: new Set(view.tasks.filter(hasOwnSearch).map(({ address }) => address)),
+    };
     this.#hasTasks = view.tasks.length > 0;
     await this.#writeFiles(view.tasks, view.mesh, view.node.nodeId);
     await this.#ensureListening(gatewayOf(view.node.subnet));
@@ -194,6 +199,10 @@ table ip ${DNS_REDIRECT_TABLE} {
 function customDnsEntries(task: TaskAssignment): readonly (readonly [string, readonly string[]])[] {
   const { dns = [] } = task.container.runtime;
   return dns.length === 0 ? [] : [[task.address, dns]];
+}
+
+function hasOwnSearch({ container }: TaskAssignment): boolean {
+  return (container.runtime.dnsSearch ?? []).length > 0;
 }
 
 function listenError(address: string, cause: unknown): DavitError {

@@ -6,7 +6,7 @@ import { randomInt } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import type { Clock } from "#ports/clock.ts";
 import { ClientQuota } from "./client-quota.ts";
-import { parseNameservers } from "./resolv-conf.ts";
+import { parseNameservers, parseSearchDomains } from "./resolv-conf.ts";
 import { serverFailureFor } from "./respond.ts";
 
 /** Timeout for one server. After it, the next server is tried. */
@@ -24,6 +24,8 @@ export class Forwarder {
   readonly #port: number;
   readonly #pending = new ClientQuota(PENDING_QUERIES);
   #servers: readonly string[] = [];
+  #searchDomains: readonly string[] = [];
+  #checked: Promise<void> | undefined;
   #checkedAtMs = -Infinity;
   #mtimeMs = -1;
 
@@ -60,20 +62,38 @@ export class Forwarder {
     }
   }
 
+  async searchDomains(): Promise<readonly string[]> {
+    await this.#checkFile();
+    return this.#searchDomains;
+  }
+
   async #hostServers(): Promise<readonly string[]> {
+    await this.#checkFile();
+    return this.#servers;
+  }
+
+  /** Queries that arrive together, as those for A and AAAA do, wait for the same check. */
+  async #checkFile(): Promise<void> {
     const nowMs = this.#clock.bootMs();
-    if (nowMs < this.#checkedAtMs + RELOAD_INTERVAL_MS) return this.#servers;
-    this.#checkedAtMs = nowMs;
+    if (nowMs >= this.#checkedAtMs + RELOAD_INTERVAL_MS) {
+      this.#checkedAtMs = nowMs;
+      this.#checked = this.#readFileIfChanged();
+    }
+    await this.#checked;
+  }
+
+  async #readFileIfChanged(): Promise<void> {
     try {
       const { mtimeMs } = await stat(this.#resolvConfPath);
       if (mtimeMs !== this.#mtimeMs) {
-        this.#servers = parseNameservers(await readFile(this.#resolvConfPath, "utf8"), this.#ownAddresses());
+        const text = await readFile(this.#resolvConfPath, "utf8");
+        this.#servers = parseNameservers(text, this.#ownAddresses());
+        this.#searchDomains = parseSearchDomains(text);
         this.#mtimeMs = mtimeMs;
       }
     } catch {
       // The file is missing or being replaced. Keep the last known servers.
     }
-    return this.#servers;
   }
 
   async #queryServer(server: string, query: Uint8Array, transport: "udp" | "tcp"): Promise<Uint8Array | undefined> {

@@ -4,6 +4,7 @@
 import type { Clock } from "#ports/clock.ts";
 import { listenOnUdp } from "../../os/udp-server.ts";
 import { ClientQuota } from "./client-quota.ts";
+import { DomainSearch } from "./domain-search.ts";
 import type { Forwarder } from "./forwarder.ts";
 import { withLengthPrefix, TcpMessageReader } from "./forwarder.ts";
 import { serverFailureFor, type Responder } from "./respond.ts";
@@ -24,6 +25,8 @@ export type ResolverState = {
   readonly responder: Responder;
   /** Returns the custom DNS servers of the task at an address, if it has any. */
   readonly customDnsServersOf: (address: string) => readonly string[] | undefined;
+  /** The addresses of the tasks whose `dns_search` replaces the host's search domains. */
+  readonly withOwnSearch: ReadonlySet<string>;
 };
 
 export type NameServer = { readonly close: () => void };
@@ -87,35 +90,39 @@ function listenOnTcp(address: string, port: number, handler: QueryHandler): { st
 class QueryHandler {
   readonly #getState: () => ResolverState;
   readonly #forwarder: Forwarder;
+  readonly #domainSearch: DomainSearch;
   readonly #clock: Clock;
   readonly #delayed = new ClientQuota(DELAYED_ANSWERS);
 
   constructor(getState: () => ResolverState, forwarder: Forwarder, clock: Clock) {
     this.#getState = getState;
     this.#forwarder = forwarder;
+    this.#domainSearch = new DomainSearch(forwarder, clock);
     this.#clock = clock;
   }
 
   handle(query: Uint8Array, from: string, transport: "udp" | "tcp", send: (answer: Uint8Array) => void): void {
-    const { zone, responder, customDnsServersOf } = this.#getState();
+    const { zone, responder, customDnsServersOf, withOwnSearch } = this.#getState();
     const client = zone.identifyClient(from);
     const response = responder.respond(client, query, transport);
-    if (response.kind === "reply") {
-      if (response.isNxdomain && isTaskOnOtherNode(client)) this.#sendDelayed(response.bytes, query, from, send);
-      else send(response.bytes);
-    } else if (response.kind === "forward") {
-      // The socket reuses its buffer after this call, so the query is copied.
-      const queryCopy = Uint8Array.from(query);
-      void this.#forwarder.forward(queryCopy, from, transport, customDnsServersOf(from)).then(send);
-    }
-  }
-
-  #sendDelayed(bytes: Uint8Array, query: Uint8Array, client: string, send: (answer: Uint8Array) => void): void {
-    const release = this.#delayed.take(client);
+    if (response.kind === "drop") return;
+    if (response.kind === "reply" && !response.isNxdomain) return send(response.bytes);
+    // The socket reuses its buffer after this call, so the query is copied.
+    const [queryCopy, servers] = [Uint8Array.from(query), customDnsServersOf(from)];
+    if (response.kind === "forward")
+      return void this.#forwarder.forward(queryCopy, from, transport, servers).then(send);
+    const answerUnknownName = (): void => {
+      if (response.maySearch !== true || withOwnSearch.has(from)) return send(response.bytes);
+      void this.#domainSearch
+        .search(queryCopy, from, transport, servers)
+        .then((found) => send(found ?? response.bytes));
+    };
+    if (!isTaskOnOtherNode(client)) return answerUnknownName();
+    const release = this.#delayed.take(from);
     if (release === undefined) return send(serverFailureFor(query));
     this.#clock.after(NEGATIVE_DELAY_MS, () => {
       release();
-      send(bytes);
+      answerUnknownName();
     });
   }
 }

@@ -1,6 +1,6 @@
 // Renders a container's /etc/resolv.conf, and parses the host's resolv.conf. davit adds no `search` list of its own,
 // because musl, glibc and busybox apply such lists differently. Instead, davit's resolver uses the client's address to
-// decide what a short name means. Has no side effects.
+// decide what a short name means, and searches the host's domains itself. Has no side effects.
 
 import { nodesInSiteOf } from "#core/mesh/paths.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
@@ -55,4 +55,12 @@ export function parseNameservers(text: string, except: ReadonlySet<string>): rea
     .split("\n")
     .flatMap((line) => /^\s*nameserver\s+([0-9a-fA-F.:]+(?:%[\w.-]+)?)/.exec(line)?.[1] ?? []);
   return [...new Set(servers)].filter((server) => !except.has(server));
+}
+
+/** Returns the search domains of a resolv.conf. The last line counts. systemd-resolved writes "search ." for none. */
+export function parseSearchDomains(text: string): readonly string[] {
+  const list = [...text.matchAll(/^[ \t]*(?:search|domain)[ \t]+([^#;\n]*)/gm)].at(-1)?.[1] ?? "";
+  return [
+    ...new Set(list.split(/\s+/).flatMap((word) => /^([\w-]{1,63}(?:\.[\w-]{1,63})*)\.?$/.exec(word)?.[1] ?? [])),
+  ];
 }

@@ -17,6 +17,7 @@ import type { DnsClient, Zone, ZoneRecord } from "./zone.ts";
 /** The TTL of all records. It is short because task readiness changes often and the resolver is local. */
 const TTL_SECONDS = 3;
 const HEADER_BYTES = 12;
+const MAX_NAME_CHARS = 253;
 /** The opcode bits in the header's third byte. They are zero for a standard query. */
 const OPCODE_BITS = 0x78;
 /**
@@ -38,10 +39,15 @@ type ResponseCode = (typeof RESPONSE_CODES)[keyof typeof RESPONSE_CODES];
  * The outcome of a query. If the client is on another node, the server delays
  * an NXDOMAIN reply, so that the resolver on the client's own node answers first.
  */
-export type QueryOutcome =
-  | { readonly kind: "reply"; readonly bytes: Uint8Array; readonly isNxdomain: boolean }
-  | { readonly kind: "forward" }
-  | { readonly kind: "drop" };
+export type QueryOutcome = Reply | { readonly kind: "forward" } | { readonly kind: "drop" };
+
+/** With `maySearch`, the reply counts only if none of the host's search domains has the name. */
+type Reply = {
+  readonly kind: "reply";
+  readonly bytes: Uint8Array;
+  readonly isNxdomain: boolean;
+  readonly maySearch?: boolean;
+};
 
 /**
  * Size limit of the response cache. Clients with the same `cacheScope` get the same answers and share entries. The
@@ -54,7 +60,7 @@ const MAX_CACHED_QUERY_BYTES = 128;
 /** Answers queries from one zone. Repeated UDP queries are answered from a cache, which ignores the query ID. */
 export class Responder {
   readonly #zone: Zone;
-  readonly #cache = new Map<string, { readonly bytes: Buffer; readonly isNxdomain: boolean }>();
+  readonly #cache = new Map<string, Reply>();
 
   constructor(zone: Zone) {
     this.#zone = zone;
@@ -73,14 +79,14 @@ export class Responder {
     if (cached !== undefined) {
       const bytes = Buffer.from(cached.bytes);
       queryBuffer.copy(bytes, 0, 0, 2);
-      return { kind: "reply", bytes, isNxdomain: cached.isNxdomain };
+      return { ...cached, bytes };
     }
     const response = respond(this.#zone, client, query, transport);
     // Responses with several records are not cached, because their order rotates. Byte 7 is the low byte of the number
     // of answer records.
     if (response.kind !== "reply" || (response.bytes[7] ?? 2) > 1) return response;
     if (this.#cache.size >= MAX_CACHED_RESPONSES) this.#cache.clear();
-    this.#cache.set(key, { bytes: Buffer.from(response.bytes), isNxdomain: response.isNxdomain });
+    this.#cache.set(key, { ...response, bytes: Buffer.from(response.bytes) });
     return response;
   }
 }
@@ -99,12 +105,14 @@ export function respond(zone: Zone, client: DnsClient, query: Uint8Array, transp
   if (((query[2] ?? 0) & OPCODE_BITS) !== 0) return reply(packet, RESPONSE_CODES.notImplemented);
   if (question === undefined || secondQuestion !== undefined) return reply(packet, RESPONSE_CODES.formatError);
   if (client.kind === "outsidePool" || (question.class ?? "IN") !== "IN") return reply(packet, RESPONSE_CODES.refused);
-  const answer = zone.answer(client, question.name.toLowerCase(), question.type);
+  const name = question.name.toLowerCase();
+  const answer = zone.answer(client, name, question.type);
   if (answer.kind === "forward") return { kind: "forward" };
   // An `unknownInPool` client has a cluster address that this node does not know yet. SERVFAIL makes the client retry
   // and also ask its other resolver.
   if (client.kind === "unknownInPool") return reply(packet, RESPONSE_CODES.serverFailure);
-  if (answer.kind === "nxdomain") return reply(packet, RESPONSE_CODES.noSuchName);
+  if (answer.kind === "nxdomain")
+    return { ...reply(packet, RESPONSE_CODES.noSuchName), maySearch: zone.maySearch(client, name) };
   return reply(
     packet,
     RESPONSE_CODES.noError,
@@ -123,13 +131,60 @@ export function serverFailureFor(query: Uint8Array): Uint8Array {
   }
 }
 
+/** Returns the query for the same name in a domain, or undefined if there can be no such name. */
+export function queryInDomain(query: Uint8Array, domain: string): Uint8Array | undefined {
+  const packet = decode(Buffer.from(query));
+  const questions = (packet.questions ?? []).map((question) => ({ ...question, name: `${question.name}.${domain}` }));
+  if (questions.some(({ name }) => name.length > MAX_NAME_CHARS)) return undefined;
+  const options = { type: "OPT", name: ".", udpPayloadSize: maxUdpResponseBytes(packet) } as Answer;
+  const additionals = packet.additionals?.some(({ type }) => type === "OPT") === true ? [options] : [];
+  return encode({ type: "query", id: packet.id, flags: RECURSION_DESIRED, questions, additionals });
+}
+
+/** Whether a response has what was asked for, or is truncated because that is too much. */
+export function hasRecords(response: Uint8Array): boolean {
+  const header = Buffer.from(response);
+  const isTruncated = (header.readUInt16BE(2) & TRUNCATED_RESPONSE) !== 0;
+  return codeOf(response) === RESPONSE_CODES.noError && (isTruncated || header.readUInt16BE(6) > 0);
+}
+
+export function isFinalAnswer(response: Uint8Array): boolean {
+  return codeOf(response) === RESPONSE_CODES.noError || codeOf(response) === RESPONSE_CODES.noSuchName;
+}
+
+/**
+ * Answers the query for a short name from the first response of a search domain that has the name. The short name
+ * becomes an alias, so that programs learn the full one, as they do on the host.
+ */
+export function searchResponseFor(
+  query: Uint8Array,
+  responses: readonly Uint8Array[],
+  transport: "udp" | "tcp",
+): Uint8Array | undefined {
+  const found = responses.find((response) => codeOf(response) === RESPONSE_CODES.noError);
+  if (found === undefined) return undefined;
+  try {
+    const [packet, { questions, answers = [], flag_tc }] = [decode(Buffer.from(query)), decode(Buffer.from(found))];
+    if (flag_tc) return encodeResponse(packet, RESPONSE_CODES.noError, [], [], true);
+    const [name = "", fullName = ""] = [packet.questions?.[0]?.name, questions?.[0]?.name];
+    const alias: Answer = { type: "CNAME", name, ttl: TTL_SECONDS, class: "IN", data: fullName };
+    return reply(packet, RESPONSE_CODES.noError, answers.length === 0 ? [] : [alias, ...answers], [], transport).bytes;
+  } catch {
+    return serverFailureFor(query);
+  }
+}
+
+function codeOf(response: Uint8Array): number {
+  return (response[3] ?? 0) & 0x0f;
+}
+
 function reply(
   packet: Pick<DecodedPacket, "id" | "flags" | "questions" | "additionals">,
   code: ResponseCode,
   answers: readonly Answer[] = [],
   additionals: readonly Answer[] = [],
   transport: "udp" | "tcp" = "tcp",
-): QueryOutcome {
+): Reply {
   const fullResponse = encodeResponse(packet, code, answers, additionals, false);
   const isNxdomain = code === RESPONSE_CODES.noSuchName;
   if (transport === "tcp" || fullResponse.length <= maxUdpResponseBytes(packet))

@@ -131,8 +131,18 @@ export class Zone {
       return { kind: "found", records: matchesType ? addressRecords(name, targets) : [], additional: [] };
     }
     // Cluster names are not forwarded, so they do not leak. Names without a dot are not forwarded either, because they
-    // mean nothing outside the cluster.
+    // mean something outside the cluster only with a search domain.
     return services !== undefined || !baseName.includes(".") ? NXDOMAIN : this.#answerOutsideName(client);
+  }
+
+  /**
+   * Whether a name that `answer` does not know may be looked up in the host's search domains. The name of a service in
+   * the task's own stack may not, but another stack must not take a name away.
+   */
+  maySearch(client: DnsClient, name: string): boolean {
+    if (client.kind !== "task" || !/^[a-z0-9][\w-]*$/.test(name) || name === "localhost") return false;
+    const isOwnName = this.#entries.get(name)?.some(({ service }) => isInStackOf(client, service)) === true;
+    return !isOwnName && linkedName(client, name) === undefined && this.#answerOutsideName(client).kind === "forward";
   }
 
   /** As in Docker, a task whose networks are all internal gets no outside names, because queries can carry data out. */
