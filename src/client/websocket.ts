@@ -60,7 +60,8 @@ export function openWebSocket(socket: Duplex, head: Uint8Array, events: WebSocke
   if (head.length > 0) queueMicrotask(() => receive(head));
   socket.on("data", receive);
   socket.on("error", (error) => finish(error.message));
-  socket.on("close", () => finish("the connection was closed"));
+  // An SSH channel stays open after the other side has ended, for example because the coordinator has exited.
+  for (const event of ["end", "close"]) socket.on(event, () => finish("the connection was closed"));
   return {
     send: (bytes) => send(OPCODE.binary, bytes),
     close: () => {
