@@ -4,7 +4,7 @@ import type { HealthView } from "#contract/cluster/system.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { RateLimitError } from "#ports/rate-limit.ts";
 import { SlowSshError } from "./dial.ts";
-import { NoAnswerError } from "./response-errors.ts";
+import { NoAnswerError, NoCoordinatorError } from "./response-errors.ts";
 import type { Transport } from "./transport.ts";
 
 export type FailoverOptions = {
@@ -126,16 +126,18 @@ function limitAmong(errors: readonly unknown[]): RateLimitError | undefined {
 
 /** A host that answers but admits no login has its own advice, which helps more than a look at the coordinator. */
 function noAnswerError(errors: readonly unknown[]): DavitError {
-  const loginError = errors
-    .filter((error) => error instanceof DavitError)
-    .find(
-      (error) => error instanceof SlowSshError || (error.code === "ssh_failed" && error.kind !== "host_unreachable"),
-    );
+  const loginError = errors.filter((error) => error instanceof DavitError).find((error) => isLoginError(error));
   const keyDetails = loginError?.details.filter(({ where }) => where !== "known_hosts") ?? [];
-  return new DavitError("unavailable", "no coordinator answers at any of the addresses", {
+  const ErrorClass = errors.every((error) => isLoginError(error)) ? DavitError : NoCoordinatorError;
+  return new ErrorClass("unavailable", "no coordinator answers at any of the addresses", {
     details: [...errors.map((error) => ({ message: reasonOf(error) })), ...keyDetails],
     hint: loginError?.hint ?? "check the addresses, and that davit.service runs on these machines",
   });
+}
+
+function isLoginError(error: unknown): boolean {
+  if (error instanceof SlowSshError) return true;
+  return error instanceof DavitError && error.code === "ssh_failed" && error.kind !== "host_unreachable";
 }
 
 function whenRejected(promise: Promise<unknown>): Promise<void> {

@@ -1,10 +1,10 @@
 // Sends each request to one of several addresses, which belong to a primary coordinator and its standby. A health check
 // finds an address that has a primary, so that no request waits for a dead machine. A read request that gets no answer
-// is repeated. A write is repeated only if the answer says that nothing was done.
+// is repeated. A write is repeated only if it was not delivered, or the answer says that nothing was done.
 
 import { DavitError } from "#core/base/errors.ts";
 import { Addresses, type Choice, type FailoverOptions, hasNoPrimary } from "./addresses.ts";
-import { NoAnswerError, UNKNOWN_OUTCOME_HINT } from "./response-errors.ts";
+import { NoAnswerError, NotReachedError, UNKNOWN_OUTCOME_HINT } from "./response-errors.ts";
 import type { ApiRequest, Transport } from "./transport.ts";
 
 /** How long a request is repeated. If the primary's disk hangs, the standby takes over after about 7 s. */
@@ -72,7 +72,8 @@ async function repeat<Result>(
       isSent = true;
       return await run(transport);
     } catch (error) {
-      if (error instanceof NoAnswerError && !isRead) throw unknownOutcomeError(error);
+      const isRepeatable = isRead || (error instanceof NotReachedError && call.archive === undefined);
+      if (error instanceof NoAnswerError && !isRepeatable) throw unknownOutcomeError(error);
       const isRefused = hasNoPrimary(error) && !(isSent && call.archive !== undefined);
       // During a takeover, both addresses may be closed for a moment. So a failed health check is repeated, but only if
       // an earlier attempt has indicated a takeover. Otherwise the addresses are probably wrong.

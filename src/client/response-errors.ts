@@ -9,6 +9,9 @@ export class NoAnswerError extends DavitError {}
 /** The connection failed for a reason that shows that no coordinator got the request. */
 export class NotReachedError extends NoAnswerError {}
 
+/** No address has a coordinator, so no request was sent. Unlike a `NoAnswerError`, it may well be a wrong address. */
+export class NoCoordinatorError extends DavitError {}
+
 /** For a request that changes something. Repeating it blindly can do harm, as with a rollback. */
 export const UNKNOWN_OUTCOME_HINT =
   "the request may or may not have been accepted. If it was, the change goes on in the cluster: look at `davit events` and `davit status` before you run the command again";

@@ -95,6 +95,15 @@ test("reads that start together and the write after them share one health check,
   expect(checkCount).toBe(2);
 });
 
+test("a write that finds the socket gone after its health check goes to the other address", async () => {
+  const [first, second] = [await startMember(() => "ok"), await startMember(() => "ok")];
+  const { transport } = failover([first.target, second.target]);
+  await transport.json(READ);
+  if (first.target.kind === "socket") rmSync(first.target.socketPath);
+  await transport.json(WRITE);
+  expect(second.requests).toEqual(["POST /v1/tokens"]);
+});
+
 test("the answer to a read does not count if its coordinator fails the health check", async () => {
   const [empty, real] = [await serve(), await serve()];
   real.backend.model.node("n1");

@@ -2,6 +2,7 @@
 // so other users reach it through sudo, which runs once for each SSH connection.
 
 import type { Writable } from "node:stream";
+import { NoCoordinatorError } from "#client/response-errors.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { INSTALLED_SOCKET } from "#ssh/base/paths.ts";
 import { rootArgv } from "#ssh/base/quote.ts";
@@ -61,9 +62,13 @@ async function search(connection: Connection, givenPath: string, deniedPath: str
   const sudoPath = SUDO_SOCKET_OUTPUT.exec(stdout)?.[1];
   const path = sudoPath ?? (givenPath || stdout.trim());
   if (path !== "") return { path, usesSudo: sudoPath !== undefined };
-  throw new DavitError("unavailable", `no coordinator runs on ${login}: its socket is in none of the usual places`, {
-    hint: "if it is installed there as a service, run `systemctl start davit`. Otherwise start it with `davit up`, or give the path of its socket: ssh://user@host/path/davit.sock",
-  });
+  throw new NoCoordinatorError(
+    "unavailable",
+    `no coordinator runs on ${login}: its socket is in none of the usual places`,
+    {
+      hint: "if it is installed there as a service, run `systemctl start davit`. Otherwise start it with `davit up`, or give the path of its socket: ssh://user@host/path/davit.sock",
+    },
+  );
 }
 
 /** A key's forced command runs in place of the script, and may wait for the end of its input. Only sudo needs that open. */

@@ -10,6 +10,7 @@ import type { CliContext } from "../../base/context.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { variadicRefArgument, completeServiceNames } from "../../base/refs.ts";
 import { toFullName } from "../../operations/project/short-names.ts";
+import { execThroughHandover } from "../../operations/standby/handover.ts";
 
 type Flags = {
   readonly interactive: boolean;
@@ -45,11 +46,12 @@ export const serviceExec = buildCommand<Flags, string[], CliContext>({
 async function exec(this: CliContext, flags: Flags, ref = "", ...argv: string[]): Promise<void> {
   const { tty, interactive, user, workdir } = flags;
   if (tty) requireTerminal(this, ref);
-  const fullRef = await toFullName(this, "change", ref);
-  const client = await this.client();
-  const task = await findRunningTask(client, fullRef);
+  const findTask = async (): Promise<TaskView> => {
+    const fullRef = await toFullName(this, "change", ref);
+    return await findRunningTask(await this.client(), fullRef);
+  };
   const { columns: cols, rows } = this.terminal.size();
-  const stream = await client.exec(task.id, {
+  const stream = await execThroughHandover(this, findTask, {
     argv,
     tty,
     ...(tty ? { cols, rows } : {}),

@@ -3,6 +3,7 @@
 
 import { buildCommand } from "@stricli/core";
 import type { ExecQuery } from "#client/exec.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { Consent, YES_FLAG, type YesFlag } from "../../base/consent.ts";
 import type { CliContext } from "../../base/context.ts";
@@ -19,6 +20,7 @@ import {
   type ProjectFlags,
   completeProjectServiceNames,
 } from "../../operations/project/project.ts";
+import { execThroughHandover } from "../../operations/standby/handover.ts";
 import { attachUntilExit, EXEC_FLAGS, requireTerminal } from "./exec.ts";
 import { findRunSource, type RunSourceFlags } from "./run-source.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
@@ -68,10 +70,12 @@ export const exec = buildCommand<CommonFlags & { readonly index?: number }, stri
   },
   async func(flags, name = "", ...argv) {
     const query = toExecQuery(this, flags, name);
-    await requireOwnStack(this, flags, [name]);
-    const [task] = await findRunningTasks(this, await findService(this, flags, name), flags.index);
-    const client = await this.client();
-    await attachUntilExit(this, await client.exec(task.id, { ...query, argv }), { ...flags, tty: query.tty });
+    const findTask = async (): Promise<TaskView> => {
+      await requireOwnStack(this, flags, [name]);
+      return (await findRunningTasks(this, await findService(this, flags, name), flags.index))[0];
+    };
+    const stream = await execThroughHandover(this, findTask, { ...query, argv });
+    await attachUntilExit(this, stream, { ...flags, tty: query.tty });
   },
 });
 
