@@ -22,11 +22,22 @@ const DEFAULT_TERMINAL_SIZE = { columns: 120, rows: 40 };
 /** The size limit of a Compose file. Other input (secrets, passwords and tokens) is smaller. */
 const MAX_STDIN_BYTES = 2 * 1024 * 1024;
 
+const SAME_WAIT_MS = 1_000;
+
 const UNUSED_TOKEN_WARNING =
   "warning: DAVIT_TOKEN is not used: through the coordinator's socket you are an admin. To use the token, set DAVIT_HOST to an http, https or ssh+token address";
 
 /** Writes to standard output, and resolves once the data is written. Never rejects. */
 export type WriteOut = (data: string | Uint8Array) => Promise<void>;
+
+/** Requests that run side by side wait for the same thing, which should be said once. */
+function withoutEchoes(inform: (message: string) => void): (message: string) => void {
+  let last = { message: "", atMs: 0 };
+  return (message) => {
+    if (message !== last.message || Date.now() - last.atMs > SAME_WAIT_MS) inform(message);
+    last = { message, atMs: Date.now() };
+  };
+}
 
 export function createProcessContext(
   flags: ClusterFlags,
@@ -43,7 +54,7 @@ export function createProcessContext(
     const [first] = to;
     if (!cluster.current.host && first?.kind === "socket") throwIfOnlyNode(first.path, NODE_FILE);
     if (process.env["DAVIT_TOKEN"] && !to.some(needsToken)) inform(UNUSED_TOKEN_WARNING);
-    return connectTo(to, process.env, cluster.current.token, inform);
+    return connectTo(to, process.env, cluster.current.token, withoutEchoes(inform));
   };
   let client: Promise<DavitClient> | undefined;
   const isTerminal = process.stderr.isTTY && process.env["TERM"] !== "dumb";

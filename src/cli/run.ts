@@ -11,6 +11,7 @@ import { sanitize, sanitizeKeepingColors } from "./base/sanitize.ts";
 import { complete } from "./complete.ts";
 import { type ClusterFlags, isNamedOrRemote } from "./connection/choose-cluster.ts";
 import { preferComposeFileCluster } from "./operations/load/compose-files.ts";
+import { followingCoordinators } from "./operations/standby/follow.ts";
 import { renderError, renderErrorAsJson } from "./render/error.ts";
 
 export type RunOptions = {
@@ -49,7 +50,7 @@ export async function runCommandLine(argv: readonly string[], options: RunOption
     }
     // The cluster named in this folder's Compose file becomes the default, except for `davit context`.
     if (args[0] !== "context") await preferComposeFileCluster(context);
-    await run(app, args, context);
+    await followingCoordinators(context, (followed) => run(app, args, followed));
     return exitCodeFromStricli(context.process.exitCode);
   } catch (error) {
     const text = asJson ? renderErrorAsJson(error) : renderError(error, showStackTrace, errorColumns);

@@ -211,7 +211,7 @@ export function createComponents(input: ComponentsInput) {
     coordinator,
     usage,
     notifications,
-    standby: createStandbyBackend(input, {
+    standby: createStandbyBackend(input, coordinator, {
       shellFor: hostOperations.hostCommandsFor,
       binaryFor: agentBinaryFor,
       world: () => backend.world(),
@@ -280,11 +280,13 @@ function createBackupsOfCluster(
 
 function createStandbyBackend(
   { pair, queue, secretKey, options, adapters }: ComponentsInput,
+  coordinator: Pick<StandbyOperationsInput, "refusalReasonOf">,
   nodeAccess: Pick<StandbyOperationsInput, "shellFor" | "binaryFor" | "world">,
 ): Backend["standby"] {
   return createStandbyOperations({
     ...adapters,
     ...nodeAccess,
+    refusalReasonOf: (id) => coordinator.refusalReasonOf(id),
     queue,
     member: pair.member,
     machine: THIS_MACHINE,

@@ -18,6 +18,7 @@ export class FakePair {
   problem: PairProblemKind | undefined;
   role: PairStatus["role"] = "primary";
   unreachedByStandby: PairStatus["unreachedByStandby"] = [];
+  refusingIds: readonly string[] = [];
   isService = true;
   primaryName = "n1";
   agentSha256 = SHA256;
@@ -45,6 +46,7 @@ export class FakePair {
         sshUserGroupId: () => undefined,
         memberSocket: "",
       },
+      refusalReasonOf: (id) => (this.refusingIds.includes(id) ? "refuses this coordinator" : undefined),
       listen: () => Promise.resolve(),
       sendBlobs: async () => this.onLayers(),
       binaryFor: async () => ({ sha256: SHA256, path: "", compress: async () => new Uint8Array() }),

@@ -92,8 +92,13 @@ export function findContext({ contexts }: SavedContexts, name: string, origin: s
   });
 }
 
+/** One common SSH address is enough, because a context gains and loses the standby's by itself. */
 export function isSameCluster(a: Cluster, b: Cluster): boolean {
-  return a.host?.replace(/\/$/, "") === b.host?.replace(/\/$/, "");
+  const sshUrlsOf = ({ host = "" }: Cluster): readonly string[] =>
+    host.split(",").flatMap((url) => /^\s*(ssh:\/\/.*?)\/?\s*$/.exec(url)?.[1] ?? []);
+  return (
+    a.host?.replace(/\/$/, "") === b.host?.replace(/\/$/, "") || sshUrlsOf(a).some((url) => sshUrlsOf(b).includes(url))
+  );
 }
 
 /** Formats a cluster for messages, for example "production (ssh://root@example.com)". */

@@ -18,6 +18,8 @@ export type SavedContext = {
   readonly sshFiles?: SshFiles;
   /** Lets `davit init` recognise the cluster at a new address. */
   readonly clusterId?: string;
+  /** The address of a coordinator at which this machine could not log in. Later commands do not try it again. */
+  readonly unreachable?: string;
 };
 
 /** `current` is the context that `davit context use` has chosen. */

@@ -6,6 +6,10 @@ import { endpoint } from "../base/endpoint.ts";
 import type { Infer } from "../base/infer.ts";
 import { integer, optional, text } from "../base/response-fields.ts";
 
+/** `address` is where the cluster reaches the host's SSH server, and `hostKey` has the form "type base64". */
+const coordinatorHostSchema = z.object({ node: text, address: text, hostKey: text });
+export type CoordinatorHostView = Infer<typeof coordinatorHostSchema>;
+
 const standbySchema = z
   .object({
     /**
@@ -22,6 +26,8 @@ const standbySchema = z
     primary: optional(text),
     standby: optional(text),
     witness: optional(text),
+    /** The hosts of the primary and then of a standby. Absent unless a primary answers whose machine is a node. */
+    hosts: optional(z.array(coordinatorHostSchema)),
     /** The responding coordinator: the primary, unless the state is `waiting`. */
     answeredBy: optional(text),
     /** Increases each time one of the two coordinators continues without the other. */

@@ -13,6 +13,7 @@ import { isDetached } from "../../base/poll.ts";
 import { sanitize } from "../../base/sanitize.ts";
 import { ClusterSelection } from "../../connection/cluster-selection.ts";
 import { addressesOf, connectTo } from "../../connection/connect.ts";
+import { saveHostKeys } from "../../connection/save-host-keys.ts";
 import { DEFAULT_CONTEXT, readContexts } from "../../connection/saved-contexts.ts";
 import { checkContextName, warnIfEnvOverridesContext } from "../../operations/access/context-names.ts";
 import { findBinary } from "../../operations/install/binaries.ts";
@@ -54,7 +55,7 @@ import {
 } from "./rebuild.ts";
 import { renderPlan } from "./render-plan.ts";
 import { changeAddresses, checkMesh, installCoordinator, joinNodes, protect, uploadBinary } from "./steps.ts";
-import { chooseContextName, missingCoordinatorWarning, saveContext, saveHostKeys } from "./user-files.ts";
+import { chooseContextName, missingCoordinatorWarning, saveContext } from "./user-files.ts";
 
 export type InitFlags = SshFlags &
   RebuildFlags &

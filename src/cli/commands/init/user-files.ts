@@ -1,11 +1,8 @@
-// Saves what later commands need on the user's machine: the host keys, and a context with the coordinators' addresses.
+// Saves a context with the coordinators' addresses on the user's machine, for later commands.
 // A cluster gets only one context, and a context is never taken from another cluster.
 
-import { appendFileSync, mkdirSync } from "node:fs";
-import { dirname } from "node:path";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
-import { readFileOrEmpty } from "#ssh/base/local-file.ts";
 import { formatAddress } from "#ssh/base/target.ts";
 import { parseKnownHosts, verifyHostKey } from "#ssh/config/known-hosts.ts";
 import { type ResolvedTarget, resolveOptionsOf, resolveTarget, type SshFiles } from "#ssh/config/resolve.ts";
@@ -18,24 +15,9 @@ import {
   writeContexts,
 } from "../../connection/saved-contexts.ts";
 import { hasAddress } from "../../operations/nodes/replace.ts";
-import { type Host, type KeyToSave, nodeOf, type Plan } from "./plan.ts";
+import { type Host, nodeOf, type Plan } from "./plan.ts";
 
 const REBUILT_CONTEXT = "rebuilt";
-
-export function saveHostKeys(keys: readonly KeyToSave[]): void {
-  for (const { file, knownHostsLine } of keys) {
-    try {
-      mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
-      const lineBreak = /[^\n]$/.test(readFileOrEmpty(file)) ? "\n" : "";
-      appendFileSync(file, `${lineBreak}${knownHostsLine}\n`, { mode: 0o600 });
-    } catch (cause) {
-      throw new DavitError("storage_failed", `cannot write ${file}: ${reasonOf(cause)}`, {
-        hint: "check its permissions and the free space. No host was changed",
-        cause,
-      });
-    }
-  }
-}
 
 /** Returns the name for the cluster's context. Throws if that name means another cluster. */
 export function chooseContextName(

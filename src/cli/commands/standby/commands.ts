@@ -5,6 +5,7 @@ import { buildCommand } from "@stricli/core";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
 import { completeNodeNames, NODE_REF } from "../../base/refs.ts";
+import { followCoordinatorsNow } from "../../operations/standby/follow.ts";
 import { clientAvoiding } from "../../operations/standby/other-coordinator.ts";
 import {
   explainBrokenConnection,
@@ -35,6 +36,7 @@ const standbyAdd = buildCommand<{ readonly witness?: string }, [string], CliCont
   },
   async func({ witness }, node) {
     await installStandby(this, { node, ...(witness === undefined ? {} : { witness }) });
+    await followCoordinatorsNow(this);
   },
 });
 
@@ -74,6 +76,7 @@ const standbyRm = buildCommand<Record<never, never>, [string], CliContext>({
     const client = await clientAvoiding(this, node);
     const { name } = await client.removeStandby(node, progressPrinter(this, node)).catch(explainBrokenConnection);
     printResult(this, `${name} is no longer the standby`);
+    await followCoordinatorsNow(this);
   },
 });
 

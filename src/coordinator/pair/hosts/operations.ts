@@ -5,8 +5,10 @@
 import type { StandbyBackend } from "#api/backend/standby-backend.ts";
 import type { JoinProgress } from "#contract/nodes/nodes.ts";
 import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import { recordLostStandby } from "#core/commands/cluster/standby-protection.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
 import { hasOutdatedAgent } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import type { ImageBlob } from "#core/model/services/image.ts";
@@ -26,7 +28,7 @@ import type { AgentBinaryProvider } from "../../nodes/agent-binary.ts";
 import type { PairMember } from "../member.ts";
 import { inspectMembers } from "./installations.ts";
 import type { Machine } from "./machine.ts";
-import { primaryView } from "./view.ts";
+import { hostsField, primaryView } from "./view.ts";
 
 /** The set-up copies a binary and starts a service, which takes long only on a very slow disk. */
 const SETUP_TIMEOUT_MS = 180_000;
@@ -46,6 +48,8 @@ export type StandbyOperationsInput = {
   readonly listen: () => Promise<void>;
   readonly sendBlobs: (standby: Node, blobs: readonly ImageBlob[]) => Promise<void>;
   readonly world: () => World;
+  /** Returns the reason and its remedy, if the node has accepted another coordinator. */
+  readonly refusalReasonOf: (id: NodeId) => string | undefined;
   readonly shellFor: (node: Node) => HostCommands;
   readonly binaryFor: AgentBinaryProvider;
   readonly secretKey: Uint8Array;
@@ -79,7 +83,13 @@ export function createStandbyOperations(input: StandbyOperationsInput): StandbyB
   };
   return {
     exists: () => member.hasStandby,
-    view: () => primaryView(member.status(), input.world(), installingOn),
+    view: () => {
+      const [status, world] = [member.status(), input.world()];
+      return {
+        ...primaryView(status, world, installingOn),
+        ...hostsField(world.state, input.machine.nodeId(), status),
+      };
+    },
     members: () => inspectMembers(member.status().pairRecord, input.world(), input.shellFor),
     add: (node, witness, report) =>
       runExclusively(() => {
@@ -124,6 +134,7 @@ async function addStandby(
   report: ReportProgress,
 ): Promise<void> {
   const { member } = input;
+  checkAccepted(input, node);
   const primary = checkRoles(input, node, witness);
   await runStep(input, report, "check", "compare the versions", () => checkBinary(input, node));
   await input.listen();
@@ -169,6 +180,22 @@ async function undoAdd(input: StandbyOperationsInput, node: Node): Promise<void>
       reason: reasonOf(error),
     }),
   );
+}
+
+/**
+ * Throws if a node follows another coordinator. This one may then have the older data, which a standby would spread and
+ * keep alive. An edge node has no say, because it may be stolen.
+ */
+function checkAccepted({ world, refusalReasonOf }: StandbyOperationsInput, node: Node): void {
+  const details = mainSiteNodes(world().state).flatMap(({ id, name }) => {
+    const reason = refusalReasonOf(id);
+    return reason === undefined ? [] : { message: `${name} ${reason}` };
+  });
+  if (details.length === 0) return;
+  throw new DavitError("conflict", `cannot add a standby on ${node.name}: the cluster may have another coordinator`, {
+    details,
+    hint: "first decide which coordinator stays, then add the standby there",
+  });
 }
 
 /** Throws unless these nodes can take their roles. Returns the node of this machine. */

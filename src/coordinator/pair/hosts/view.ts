@@ -32,6 +32,19 @@ export function primaryView(status: PairStatus, world: World, installingOn: Node
   };
 }
 
+/** Tells command lines where the coordinators run, so that their contexts can follow. */
+export function hostsField(
+  state: State,
+  ownId: string | undefined,
+  { pairRecord }: PairStatus,
+): Pick<StandbyView, "hosts"> {
+  const nodes = (pairRecord === undefined ? [ownId] : [pairRecord.primary, pairRecord.standby]).flatMap(
+    (id) => state.node.get(id ?? "") ?? [],
+  );
+  const hosts = nodes.map(({ name, address, hostKey }) => ({ node: name, address: formatAddress(address), hostKey }));
+  return hosts.length === 0 ? {} : { hosts };
+}
+
 function explainProblem(
   { problem, pairRecord }: PairStatus,
   { state, presence }: World,

@@ -5,13 +5,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import type { Host } from "#cli/commands/init/plan.ts";
-import {
-  chooseContextName,
-  missingCoordinatorWarning,
-  saveContext,
-  saveHostKeys,
-} from "#cli/commands/init/user-files.ts";
+import { chooseContextName, missingCoordinatorWarning, saveContext } from "#cli/commands/init/user-files.ts";
 import { ClusterSelection } from "#cli/connection/cluster-selection.ts";
+import { saveHostKeys } from "#cli/connection/save-host-keys.ts";
 import { placesForHostKeys } from "#ssh/config/resolve.ts";
 import { CLUSTER } from "#test/ssh/host-facts.ts";
 import { Harness } from "../../harness.ts";
@@ -92,9 +88,6 @@ test.each([
     {
       file: join(env.HOME, ".ssh/known_hosts"),
       knownHostsLine: `a ${a.hostKey}`,
-      host: "a",
-      type: "",
-      fingerprint: "",
     },
   ]);
   saveContext(env, "default", [a, b], {}, clusterId);
@@ -118,7 +111,7 @@ test("a host key gets a line of its own, and has no place if the configuration d
   const { HOME: home } = emptyHome();
   const file = join(home, "file");
   writeFileSync(file, "old");
-  saveHostKeys([{ file, knownHostsLine: "new", host: "a", type: "", fingerprint: "" }]);
+  saveHostKeys([{ file, knownHostsLine: "new" }]);
   expect(readFileSync(file, "utf8")).toBe("old\nnew\n");
   writeFileSync(file, "UserKnownHostsFile /dev/null");
   expect(placesForHostKeys("a", { configFile: file, home, environment: {} })).toEqual([undefined]);

@@ -297,3 +297,11 @@ describe("the data directory on a standby's machine", () => {
     expect(pair.hostCalls.map(({ verb }) => verb)).toEqual(["add", "rm"]);
   });
 });
+
+test("`standby add` installs nothing while a node refuses the coordinator", async () => {
+  const { pair, ids, run } = await clusterOf(4);
+  pair.refusingIds = ids.slice(3);
+  const { exitCode, stderr } = await run("standby", "add", "n2");
+  expect([exitCode, pair.row, pair.hostCalls]).toEqual([4, undefined, []]);
+  expect(stderr).toContain("n4 refuses this coordinator");
+});
