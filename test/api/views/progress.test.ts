@@ -76,6 +76,19 @@ test("the progress stream of an update reports a rollback as a failure, unless a
   expect(view()).toMatchObject({ state: "rolled_back", done: true, ok: true });
 });
 
+test("the progress of a service that a drain has moved does not report an earlier rollback of a user", () => {
+  const world = running();
+  world.deploy("web", two, template({ image: "web:v2" }));
+  world.run(30_000);
+  world.rollBack("web", 1);
+  world.run(30_000);
+  const nodeId = world.live("web")[0]?.nodeId ?? expect.fail("no task");
+  world.node("spare");
+  world.availability(nodeId, "drain");
+  world.run(30_000);
+  expect(progressView(world.world(), "web", false)).toMatchObject({ state: "converged", done: true, ok: true });
+});
+
 test("when a container restarts after a rollout, the progress stream waits for it and reports a failure only if it keeps crashing", () => {
   const world = running();
   const [task] = world.live("web");

@@ -440,11 +440,14 @@ function convergedOutcome(
   waitMonitor: boolean,
 ): Outcome {
   // Do not report the rollback if the service was changed again afterwards, for example by scaling or a rebalance.
-  // A user's rollback is also over once the stack has had another deployment.
+  // A user's rollback is also over once the stack has had another deployment, or a task has moved.
   const endedAtMs = rollout.completedAtMs ?? 0;
   const isLatestChange =
     endedAtMs >= service.updatedAtMs &&
-    !activeTasks.some(({ startCause, createdAtMs }) => startCause === "rebalance" && createdAtMs > endedAtMs) &&
+    !activeTasks.some(
+      ({ startCause, createdAtMs }) =>
+        createdAtMs > endedAtMs && (startCause === "rebalance" || service.isAutoRollback !== true),
+    ) &&
     (service.isAutoRollback === true || deploymentToUndo(deploymentsOf(state, service.stack).slice(-1)) === undefined);
   const hasCompleted =
     isRunSkipped(service) || (desiredTaskCount > 0 && activeTasks.every((task) => isCompleted(state, task)));
