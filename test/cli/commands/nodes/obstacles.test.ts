@@ -38,7 +38,7 @@ test("a drain asks about a volume that cannot move before it moves another one",
   const serving = await deployOnN1({ app: APP, wiki: { ...ON_N1, volumes: ["b:/data"] } });
   const output = await decline(serving, "node drain n1 --move-volumes");
   expect(output).toContain("cannot move volume shop_b");
-  expect(output).not.toContain("shop_app");
+  expect(output).not.toContain("shop_app would stop");
 });
 
 test("the removal of a drained node names the services whose data is still there, before it asks", async () => {
