@@ -128,7 +128,7 @@ class FakeCluster {
   /** Why the archive of a volume does not show one moment. */
   liveReason: string | undefined;
   /** Throws to simulate that the nodes reject a volume move. */
-  refuseMove: (targetNode: string) => void | Promise<void> = () => undefined;
+  refuseMove: (targetNode: string, volumeIds?: readonly string[]) => void | Promise<void> = () => undefined;
   /** The backups of a volume. */
   snapshotsOf: (volume: string) => readonly Snapshot[] = () => [];
   readonly snapshotFiles = new FakeSnapshotFiles();
@@ -375,7 +375,9 @@ class FakeCluster {
         },
         discardStaging: async (node, { name }) => void archives.delete(`${node.name}/${name}`),
       },
-      transfers: { checkMove: async ({ to }) => this.refuseMove(this.model.state.node.get(to)?.name ?? "") },
+      transfers: {
+        checkMove: async ({ to, volumeIds }) => this.refuseMove(this.model.state.node.get(to)?.name ?? "", volumeIds),
+      },
       backups: {
         listSnapshots: async (volume) => this.snapshotsOf(this.model.state.volume.get(volume)?.name ?? ""),
         listSourceSnapshots: async ({ volume }) => this.snapshotsOf(volume),

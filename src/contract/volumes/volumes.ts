@@ -441,7 +441,9 @@ export const moveVolume = endpoint("POST /v1/volumes/{ref}/move", {
     "Moves a volume to another node, by default chosen by the scheduler, together with the other volumes of its services. The services keep running while most of the data is copied. To cancel a move, specify the node that currently has the data",
   access: "deploy",
   ifMatch: true,
-  query: z.strictObject({ dryRun: booleanParam("only check the move, and whether the target can get the images") }),
+  query: z.strictObject({
+    dryRun: booleanParam("only check the move, and whether the target can get the images; `transfer` names the target"),
+  }),
   body: z
     .strictObject({
       node: optional(shortText),

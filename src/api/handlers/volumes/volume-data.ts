@@ -24,7 +24,7 @@ import { checkDeletesOnlyCurrentData, checkNoOtherData } from "#core/facts/volum
 import { checkNotPaused, checkNoRestore, NO_SPACE_REASON } from "#core/facts/volumes/volume-transfers.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
-import type { State, World } from "#core/model/world.ts";
+import { copyState, type State, type World } from "#core/model/world.ts";
 import type { DeletePreviousOptions } from "#core/protocol/volume-transfer-calls.ts";
 import { type ArchiveContents, validateTarStream } from "#core/volumes/tar-validation.ts";
 import type { Backend } from "../../backend/backend.ts";
@@ -73,9 +73,12 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
         return ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), checked);
       });
       if (query.dryRun === true) {
-        for (const transfer of backend.dryRun(withTransfersAsResult(command)))
+        const state = copyState(backend.world().state);
+        for (const transfer of backend.dryRun(withTransfersAsResult(command))) {
           await checkImagesForMove(backend, name, transfer);
-        return volumeView(backend.world().state, backend.dryRun(command));
+          state.volumeTransfer.set(transfer.id, transfer);
+        }
+        return volumeView(state, backend.dryRun(command));
       }
       const { result } = await mutate(deps, actor, "volume.move", command);
       return volumeView(backend.world().state, result);

@@ -4,13 +4,15 @@
 import { buildCommand } from "@stricli/core";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
-import { type Danger, DavitError } from "#core/base/errors.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { DavitError, type ErrorDetail } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { Consent, YES_FLAG } from "../../base/consent.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { parseDuration } from "../../base/durations.ts";
 import { booleanFlag, parsedFlag } from "../../base/flags.ts";
 import { waitForOperation } from "../../base/poll.ts";
-import { NODE_REF } from "../../base/refs.ts";
+import { completeNodeNames, NODE_REF } from "../../base/refs.ts";
 import {
   findIdleData,
   findServicesWithFolders,
@@ -19,12 +21,25 @@ import {
   printAffectedData,
   watchConfiguration,
 } from "../../operations/nodes/bound-volumes.ts";
+import {
+  coordinatorRoleOf,
+  describeCoordinator,
+  MAX_LISTED_TASKS,
+  renderRemainingTasks,
+  waitReasonOf,
+} from "../../operations/nodes/drain-status.ts";
 import { findNodeDangers } from "../../operations/nodes/find-dangers.ts";
-import { describeRefusal, findMoveObstacles, isMoveRefusal } from "../../operations/nodes/obstacles.ts";
+import {
+  checkMoves,
+  describeRefusal,
+  isMoveRefusal,
+  type PlannedMove,
+  planMoves,
+  printMovePlan,
+} from "../../operations/nodes/move-plan.ts";
+import { readStandby } from "../../operations/standby/settle.ts";
 import { waitForTransfer } from "../../operations/volumes/wait-for-transfer.ts";
 import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../../operations/wait/wait.ts";
-
-const MAX_LISTED_TASKS = 8;
 
 type Flags = {
   readonly detach: boolean;
@@ -32,16 +47,15 @@ type Flags = {
   readonly deadline?: number;
   readonly yes: boolean;
   readonly moveVolumes: boolean;
+  readonly to?: string;
+  readonly dryRun: boolean;
 };
-
-/** Why volumes cannot move, by their names. */
-type Obstacles = ReadonlyMap<string, string>;
 
 export const nodeDrain = buildCommand<Flags, [string], CliContext>({
   docs: {
     brief: "move a node's tasks to other nodes, and wait until it is empty",
     fullDescription:
-      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. If a service would stop because no other node can run it, a terminal asks, and a script needs --yes. Such tasks are stopped immediately. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate NODE. With --move-volumes their data is first moved to other nodes, one volume at a time; if some of it stays, the command fails. Backups, writable host folders and volumes that no service uses stay on the node, and the command names them.",
+      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. If a service would stop because no other node can run it, a terminal asks, and a script needs --yes. Such tasks are stopped immediately. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate NODE. With --move-volumes their data is first moved to other nodes, one volume at a time; if some of it stays, the command fails. The command first shows where each volume will go, and a terminal asks. The volumes of a stack go to one node, if one can take them all. A coordinator, backups, writable host folders and volumes that no service uses stay on the node, and the command names them.",
   },
   parameters: {
     positional: NODE_REF,
@@ -53,6 +67,11 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
       },
       deadline: parsedFlag("TIME", parseDuration, "stop all tasks that are left after this time"),
       moveVolumes: booleanFlag("first move the node's volumes to other nodes, so that their services can follow"),
+      to: {
+        ...parsedFlag("NODE", String, "move the volumes to this node; tasks without data go wherever they fit"),
+        proposeCompletions: completeNodeNames,
+      },
+      dryRun: booleanFlag("only show what would move, stop or stay"),
       yes: YES_FLAG,
     },
     aliases: { y: "yes" },
@@ -61,28 +80,53 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
 });
 
 async function drain(this: CliContext, flags: Flags, ref: string): Promise<void> {
-  const { deadline } = flags;
+  const { deadline, dryRun } = flags;
+  const movesVolumes = flags.moveVolumes || flags.to !== undefined;
   const client = await this.client();
   // An empty change fails for a token that may move volumes, but may not drain the node afterwards.
-  const before = flags.moveVolumes
-    ? await client("PATCH /v1/nodes/{ref}", { ref, body: {} })
-    : await client("GET /v1/nodes/{ref}", { ref });
-  const obstacles = flags.moveVolumes ? await findMoveObstacles(this, before) : undefined;
+  const before =
+    movesVolumes && !dryRun
+      ? await client("PATCH /v1/nodes/{ref}", { ref, body: {} })
+      : await client("GET /v1/nodes/{ref}", { ref });
+  const to = flags.to === undefined ? undefined : await findTarget(this, before, flags.to);
+  const plan = movesVolumes ? await planMoves(this, before, to) : undefined;
   await printAffectedData(this, before);
-  for (const text of new Set(obstacles?.values())) printInfo(this, text);
+  const coordinatorNote = describeCoordinator(before.name, await readStandby(this), to);
+  if (coordinatorNote !== undefined) printInfo(this, coordinatorNote);
+  printMovePlan(this, before.name, plan ?? []);
   const consent = new Consent(this, flags);
-  await consent.require(await findDangers(this, before, obstacles));
-  if (obstacles !== undefined && !(await moveVolumes(this, consent, before, flags, obstacles))) return;
+  const moved = plan?.flatMap(({ volume, obstacle }) => (obstacle === undefined ? volume.name : []));
+  const dangers = await findNodeDangers(client, before, moved && { moved: moved.join() });
+  if (moved === undefined || moved.length === 0) await consent.require(dangers);
+  else await consent.confirm(`Each service stops while its last changes are copied. Drain ${before.name}?`, dangers);
+  if (dryRun) return printResult(this, `dry run: ${before.name} was not drained, and nothing was changed`);
+  if (plan !== undefined && !(await moveVolumes(this, consent, before, { ...flags, to }, plan))) return;
   const isConfigurationMoving = await watchConfiguration(this, before);
   const deadlineField = deadline === undefined ? {} : { drainDeadlineMs: deadline };
   const node = await consent
     .send((options) =>
       client("PATCH /v1/nodes/{ref}", { ref, body: { availability: "drain", ...deadlineField } }, options),
     )
-    .catch((error: unknown) => Promise.reject(flags.moveVolumes ? afterMoves(error, before) : error));
+    .catch((error: unknown) => Promise.reject(movesVolumes ? afterMoves(error, before) : error));
   if (flags.detach) printResult(this, `${node.name} is draining`);
   else if (!(await waitUntilDrained(this, node, flags.timeout ?? DEFAULT_TIMEOUT_MS, isConfigurationMoving))) return;
-  if (flags.moveVolumes) await requireNoRemainingData(this, node);
+  if (movesVolumes) await requireNoRemainingData(this, node);
+}
+
+/** Returns the name of the node that --to means. Throws unless that node can take tasks. */
+async function findTarget(context: CliContext, from: NodeView, ref: string): Promise<string> {
+  const client = await context.client();
+  const { id, name, availability, presence } = await client("GET /v1/nodes/{ref}", { ref });
+  const prefix = `cannot drain ${from.name} to ${name}`;
+  if (id === from.id)
+    throw new DavitError("invalid_input", `${prefix}: that is the same node`, { hint: "name another node with --to" });
+  if (presence !== "ready")
+    throw new DavitError("unavailable", `${prefix}: ${name} does not answer`, { hint: "see `davit node ls`" });
+  if (availability !== "active")
+    throw new DavitError("conflict", `${prefix}: ${name} takes no tasks`, {
+      hint: `run \`davit node activate ${name}\` first`,
+    });
+  return name;
 }
 
 /** Throws `conflict` if services still have their only current data on the node. */
@@ -102,38 +146,36 @@ async function moveVolumes(
   context: CliContext,
   consent: Consent,
   node: NodeView,
-  { timeout }: Flags,
-  obstacles: Obstacles,
+  { timeout, to }: Pick<Flags, "timeout"> & { readonly to: string | undefined },
+  shownPlan: readonly PlannedMove[],
 ): Promise<boolean> {
   const client = await context.client();
   const attempted = new Set<string>();
+  let plan = shownPlan;
+  const plannedFor = ({ id }: VolumeView): PlannedMove | undefined => plan.find(({ volume }) => volume.id === id);
   for (;;) {
     const next = (await findVolumesOnlyOnNode(context, node)).find(({ name }) => !attempted.has(name));
     if (next === undefined) return true;
-    const { id, name } = next;
+    // Each move was checked alone, so the earlier ones may have used up the room.
+    const target = to === undefined && attempted.size > 0 ? plannedFor(next)?.to : undefined;
+    const [check] = target === undefined ? [] : await checkMoves(client, [next], target);
+    if (check?.obstacle !== undefined) {
+      printInfo(context, `the plan changes: ${check.obstacle}`);
+      plan = await planMoves(context, node, undefined);
+      printMovePlan(context, node.name, plan);
+    }
+    const body = optionalField("node", to ?? plannedFor(next)?.to);
     try {
       const volume = await consent.send((options) =>
-        client("POST /v1/volumes/{ref}/move", { ref: id, body: {} }, options),
+        client("POST /v1/volumes/{ref}/move", { ref: next.id, body }, options),
       );
       if (!(await waitForTransfer(context, volume, { detach: false, timeout }))) return false;
     } catch (error) {
       if (!isMoveRefusal(error)) throw error;
-      if (describeRefusal(error) !== obstacles.get(name)) printInfo(context, describeRefusal(error));
+      if (describeRefusal(error) !== plannedFor(next)?.obstacle) printInfo(context, describeRefusal(error));
     }
-    attempted.add(name);
+    attempted.add(next.name);
   }
-}
-
-/** `obstacles` is given if the volumes are to move first. */
-async function findDangers(
-  context: CliContext,
-  node: NodeView,
-  obstacles: Obstacles | undefined,
-): Promise<readonly Danger[]> {
-  const client = await context.client();
-  const volumes = obstacles === undefined ? [] : await findVolumesOnlyOnNode(context, node);
-  const moved = volumes.flatMap(({ name }) => (obstacles?.has(name) === true ? [] : name)).join();
-  return await findNodeDangers(client, node, obstacles && { moved });
 }
 
 /** A move has failed unforeseen. The usual refusal would say that nothing was changed, but other volumes may have moved. */
@@ -164,33 +206,44 @@ async function waitUntilDrained(
       if (remaining.length > 0) await requireDraining(context, node);
       return {
         remaining,
+        reasons: await findWaitReasons(context, remaining),
         isDrained:
           remaining.length === 0 ? !(await isConfigurationMoving()) : await isBlockedByEngine(context, node, remaining),
       };
     },
     isDone: ({ isDrained }) => isDrained,
-    describe: ({ remaining }) => renderRemainingTasks(node.name, remaining),
+    describe: ({ remaining, reasons }) =>
+      [
+        renderRemainingTasks(node.name, remaining),
+        ...reasons.map(({ where, message }) => `  ${where}: ${message}`),
+      ].join("\n"),
     timeoutMs,
     operation: "the drain",
     progressCommand: `\`davit ps --node ${node.name}\``,
   });
   if (lastState === undefined) return false;
-  const { remaining: remainingTasks, isDrained } = lastState;
+  const { remaining: remainingTasks, reasons, isDrained } = lastState;
   if (!isDrained)
     throw new DavitError("timeout", `drain ${renderRemainingTasks(node.name, remainingTasks)}`, {
-      details: remainingTasks
-        .filter((task) => task.reason !== "")
-        .map((task) => ({ where: task.name, message: task.reason })),
+      details: reasons,
       hint: `the drain continues in the background: \`davit ps --node ${node.name}\` shows what is left; \`davit node activate ${node.name}\` ends it. A task stays until its replacement is healthy, unless you add --deadline`,
     });
   reportUnschedulableTasks(
     context,
     (await client("GET /v1/tasks")).filter(({ name }) => seenTaskNames.has(name)),
   );
+  await printOutcome(context, node, remainingTasks);
+  return true;
+}
+
+/** Says that the node is empty, or what it still has. */
+async function printOutcome(context: CliContext, node: NodeView, remainingTasks: readonly TaskView[]): Promise<void> {
   const remainingData = (await findVolumesOnlyOnNode(context, node)).map(({ name }) => name);
   const { withBackups, unused } = await findIdleData(context, node);
   const tied = await findServicesWithFolders(context, node);
+  const role = coordinatorRoleOf(node.name, await readStandby(context));
   const idleData = [
+    ...(role === undefined ? [] : [`the ${role} coordinator`]),
     ...(tied.length === 0 ? [] : [`the folders of ${tied.join(", ")}`]),
     ...(unused.length === 0 ? [] : [`the data of ${namesOf(unused)}`]),
     ...(withBackups.length === 0 ? [] : [`the backups of ${namesOf(withBackups)}`]),
@@ -204,7 +257,6 @@ async function waitUntilDrained(
       context,
       `the data of ${remainingData.join(", ")} is still on ${node.name}. Before you retire the host, move the data: \`davit volume move ${remainingData[0]} NODE\``,
     );
-  return true;
 }
 
 /** Throws `conflict` if another command has cancelled the drain. */
@@ -244,11 +296,17 @@ function reportUnschedulableTasks(context: CliContext, tasks: readonly TaskView[
       printInfo(context, `no other node can run ${task.name}: ${task.reason}`);
 }
 
-function renderRemainingTasks(name: string, remainingTasks: readonly TaskView[]): string {
-  if (remainingTasks.length === 0) return `${name}: its services are starting on other nodes with their files`;
-  const names = remainingTasks.slice(0, MAX_LISTED_TASKS).map((task) => task.name);
-  const ellipsis = remainingTasks.length > MAX_LISTED_TASKS ? ", …" : "";
-  return `${name}: ${remainingTasks.length} ${remainingTasks.length === 1 ? "task" : "tasks"} left: ${names.join(", ")}${ellipsis}`;
+async function findWaitReasons(context: CliContext, remaining: readonly TaskView[]): Promise<readonly ErrorDetail[]> {
+  const client = await context.client();
+  const listed = remaining.slice(0, MAX_LISTED_TASKS);
+  const serviceIds = new Set(listed.map(({ serviceId }) => serviceId));
+  // A service that was just removed has no list any more.
+  const lists = [...serviceIds].map((ref) => client("GET /v1/services/{ref}/tasks", { ref }).catch(() => []));
+  const siblings = (await Promise.all(lists)).flat();
+  return listed.flatMap((task) => {
+    const message = waitReasonOf(task, siblings);
+    return message === undefined ? [] : { where: task.name, message };
+  });
 }
 
 /**
