@@ -77,6 +77,7 @@ export const PARTS: readonly Part[] = [
   {
     ...unit(
       "root-unit",
+      "test/agent/state/full-disk-writes.*",
       "test/agent/volumes/*/{archives,moment,transfer}.*",
       "test/coordinator/volumes/clients/restic-*",
       "test/store/durability.*",
@@ -129,7 +130,7 @@ export const PARTS: readonly Part[] = [
     "test/lab/monitoring/usage.*",
     "test/lab/network/{network-kernel,network-mesh,network-peers,network-sites,network-sleep,pebble}.*",
     "test/lab/network/outside-names.*",
-    "test/lab/nodes/{edge-ipv6,retire-host,site-outage,small-host,ssh-links}.*",
+    "test/lab/nodes/{edge-ipv6,retire-host,runaway-disk,site-outage,small-host,ssh-links}.*",
     "test/lab/rollouts/{many-releases,many-updates,network-pools}.*",
     "test/lab/services/{placement,scheduling,task-life}.*",
     "test/lab/standby/standby-space.*",
