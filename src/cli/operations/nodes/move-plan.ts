@@ -26,7 +26,7 @@ export async function planMoves(
   if (!supports(await client("GET /v1/version"), "dangers"))
     return volumes.map((volume) => ({ volume, ...optionalField("to", to) }));
   if (to !== undefined) return await checkMoves(client, volumes, to);
-  const [nodes, allVolumes] = await Promise.all([client("GET /v1/nodes"), client("GET /v1/volumes")]);
+  const [nodes, current] = await Promise.all([client("GET /v1/nodes"), client("GET /v1/volumes")]);
   const primary = (await client("GET /v1/standby")).hosts?.[0]?.node;
   const plan: PlannedMove[] = [];
   for (const all of groupVolumes(volumes)) {
@@ -34,6 +34,10 @@ export async function planMoves(
     const group = alone.flatMap(({ volume, obstacle }) => (obstacle === undefined ? volume : []));
     const suggested = alone.flatMap((move) => move.to ?? []);
     const planned = new Map(plan.flatMap((move) => (move.volume.services ?? []).map((name) => [name, move.to ?? ""])));
+    const allVolumes = current.map((volume) => {
+      const target = plan.find((move) => move.volume.id === volume.id)?.to;
+      return target === undefined ? volume : { ...volume, nodes: [target] };
+    });
     const targets = rankTargets({
       from: node.name,
       group,

@@ -19,15 +19,23 @@ export function groupVolumes<Volume extends MovingVolume>(volumes: readonly Volu
 }
 
 function belongTogether(a: MovingVolume, b: MovingVolume): boolean {
-  const sharesService = a.services?.some((service) => b.services?.includes(service)) === true;
   if (a.replica === undefined && b.replica === undefined)
-    return sharesService || (a.stack !== undefined && a.stack === b.stack);
-  return sharesService && (a.replica ?? b.replica) === (b.replica ?? a.replica);
+    return shareService(a, b) || (a.stack !== undefined && a.stack === b.stack);
+  return shareService(a, b) && (a.replica ?? b.replica) === (b.replica ?? a.replica);
+}
+
+function areReplicas(a: MovingVolume, b: MovingVolume): boolean {
+  return shareService(a, b) && !belongTogether(a, b);
+}
+
+function shareService(a: MovingVolume, b: MovingVolume): boolean {
+  return a.services?.some((service) => b.services?.includes(service)) === true;
 }
 
 export type TargetInput = {
   readonly from: string;
   readonly group: readonly MovingVolume[];
+  /** The cluster's volumes. Those of earlier groups have their targets as `nodes`. */
   readonly allVolumes: readonly MovingVolume[];
   readonly nodes: readonly Candidate[];
   /** The coordinator's choices for the single volumes. It knows nothing of the other planned moves. */
@@ -46,11 +54,12 @@ export function rankTargets(input: TargetInput): readonly string[] {
   const movedAhead = allVolumes.filter(
     (other) => other.oldOn?.includes(from) === true && group.some((volume) => belongTogether(volume, other)),
   );
-  const isReplica = group.some(({ replica }) => replica !== undefined);
+  const otherReplicas = allVolumes.filter((other) => group.some((volume) => areReplicas(volume, other)));
   const scoreOf = ({ name, tasks }: Candidate): readonly number[] => [
     Number(!movedAhead.some((volume) => volume.nodes.includes(name))),
+    otherReplicas.filter((volume) => volume.nodes.includes(name)).length,
     Number(group.some(({ backup }) => backup?.repository?.startsWith(`${name}:`))),
-    Number(!suggested.includes(name) || (!isReplica && (planned.includes(name) || name === primary))),
+    Number(!suggested.includes(name) || planned.includes(name) || name === primary),
     tasks + planned.filter((target) => target === name).length,
     Number(name === primary),
   ];

@@ -151,6 +151,18 @@ test("a node with old data of one volume gets none of its stack, and the node wi
   ]);
 });
 
+test("a replica avoids the node of another replica, even if that node has fewer tasks", () => {
+  const nodes = ["n2", "n3"].map(
+    (name, tasks) => ({ name, availability: "active", presence: "ready", tasks }) as const,
+  );
+  const [moving, other] = [
+    { name: "a", services: ["db"], replica: 1, nodes: ["n1"] },
+    { name: "b", services: ["db"], replica: 2, nodes: ["n2"] },
+  ];
+  const input = { from: "n1", group: [moving], allVolumes: [moving, other], nodes, suggested: ["n2"], planned: [] };
+  expect(rankTargets(input)).toEqual(["n3", "n2"]);
+});
+
 test("of two equally empty nodes, the one without the primary coordinator gets the data", async () => {
   const serving = await serveStacks();
   serving.backend.pair.primaryName = "n2";
