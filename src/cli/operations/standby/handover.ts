@@ -27,8 +27,10 @@ export async function execThroughHandover(
     } catch (error) {
       const isRefused =
         kindOf(error) === "no_primary" || error instanceof NotReachedError || error instanceof NoCoordinatorError;
-      if (!isRefused && !(error instanceof NoAnswerError)) throw error;
-      if (!isRefused && isSent) throw unknownStartError(error);
+      if (!isRefused) {
+        if (!(error instanceof NoAnswerError)) throw error;
+        if (isSent) throw unknownStartError(error);
+      }
       if (context.nowMs() >= deadlineMs || !hasCluster(context)) throw error;
     }
     if (attempt === 0) printInfo(context, `waiting up to ${HANDOVER_TIMEOUT_MS / 1_000} s for the coordinator …`);
