@@ -192,7 +192,7 @@ test("one node add replaces the reinstalled first host, with a key that is only 
   expect(exitCode, output).toBe(0);
   expect(output.match(/\[y\/N\]/g)).toHaveLength(1);
   expect(await read(laptop, "standby")).toMatchObject({ state: "protected", standby: "n1" });
-  await runBlock(shell, /ssh-keygen -R .*/.exec(output)?.[0] ?? "");
+  await runBlock(shell, /ssh-keygen -R [^`]*/.exec(output)?.[0] ?? "");
   await laptop.must(["init", ...logins, "--accept-host-key"]);
   expect(await laptop.must(["--host", `ssh://${login}`, "node", "ls"])).toContain("n3");
 });
