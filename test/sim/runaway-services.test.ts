@@ -14,9 +14,9 @@ const { container, resources, restart } = template();
 
 /** Returns the growth by `perSecond`, which begins after `afterSeconds`. */
 const growing =
-  (start: number, perSecond: number, afterSeconds = 90, most = Infinity) =>
+  (first: number, perSecond: number, afterSeconds = 90, most = Infinity) =>
   (seconds: number) =>
-    Math.min(most, start + Math.max(0, seconds - afterSeconds) * perSecond);
+    Math.min(most, first + Math.max(0, seconds - afterSeconds) * perSecond);
 
 /** The host has 2,000 MiB of disk and 1,000 MiB of memory. */
 function start(services: Readonly<Record<string, Appetite & ServiceChanges>>, nodes = 1) {

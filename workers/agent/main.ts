@@ -94,7 +94,7 @@ import { RoutesStore } from "./state/routes-store.ts";
 import { createCipher, ensureSecretKey } from "./state/secret-key.ts";
 import { connectOnce } from "./tasks/connect-once.ts";
 import { createProbeRunner } from "./tasks/probes.ts";
-import type { ConcurrencyLimits } from "./tasks/reconciler-ports.ts";
+import type { AgentIdentity, ConcurrencyLimits } from "./tasks/reconciler-ports.ts";
 import { sendRouteRequest } from "./tasks/route-requests.ts";
 import { hostPortsOfTasks } from "./tasks/task-ports.ts";
 import { isolatedProbes } from "./trial/isolated-probes.ts";
@@ -212,7 +212,8 @@ async function serve(paths: AgentPaths): Promise<number> {
   const stores = createVolumeStores(volumes, new KnownMounts(paths.stateDir), config, () => components.folders);
   const logArchive = createLogArchive(paths);
   const components: AgentComponents = await createComponents(paths, config, stores, logArchive);
-  const { core, facts, reporter, imagePruner, engine, ingress, images, folders } = components;
+  const { core, facts, imagePruner, engine, ingress, images, folders } = components;
+  const reporter = new HostReporter(core, facts, paths.stateDir);
   void removeLeftoverCopies(paths.stateDir, core.log);
   const groupId = groupIdOf("davit");
   const controlServer = listenForControlStreams(`${paths.runtimeDir}/control.sock`, groupId, (stream) =>
@@ -266,7 +267,6 @@ async function serve(paths: AgentPaths): Promise<number> {
 type AgentComponents = {
   readonly core: AgentCore;
   readonly facts: NodeInfoReader;
-  readonly reporter: HostReporter;
   readonly imagePruner: ImagePruner;
   readonly engine: DockerEngine;
   readonly ingress: IngressController;
@@ -373,7 +373,6 @@ async function createComponents(
   await assignStateToNode(disk, config, log);
   const engine = createEngine(paths, () => addressPoolOf(core.routes.sections));
   const issuerKeys = await IssuerKeys.load(disk, config.issuerKeys);
-  const { nodeId, clusterId } = config;
   const bootId = readBootId();
   const facts = new NodeInfoReader(engine, clock, staticNodeInfo(paths, bootId), () => publishedPorts(core, relay));
   const conntrack = new Conntrack(runOnHost);
@@ -415,12 +414,15 @@ async function createComponents(
       freezer: createFreezer(engine, paths.runtimeDir, log),
       peers: { links: new TcpLinks(), verifierOf },
     },
-    { nodeId, clusterId, bootId, version: packageJson.version, limits: poolLimits(cpus().length) },
+    identityOf(config, bootId),
   );
-  const reporter = new HostReporter(core, facts, paths.stateDir);
   const imagePruner = createImagePruner(core, engine, disk, readImageDisk);
   const images = createNodeImages(core, { engine, signer, verifierOf, downloadDir: paths.stateDir });
-  return { core, facts, reporter, imagePruner, engine, ingress, images, folders, reserve };
+  return { core, facts, imagePruner, engine, ingress, images, folders, reserve };
+}
+
+function identityOf({ nodeId, clusterId }: NodeConfig, bootId: string): AgentIdentity {
+  return { nodeId, clusterId, bootId, version: packageJson.version, limits: poolLimits(cpus().length) };
 }
 
 function createEngine({ engineSocket, stateDir }: AgentPaths, addressPool: () => string | undefined): NodeEngine {

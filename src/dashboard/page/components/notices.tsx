@@ -36,6 +36,7 @@ const REMEDIES: Readonly<Record<FailureCause, readonly Remedy[]>> = {
   ended: [],
   replacement_blocked: ["nodes"],
   slow_start: PROGRAM_REMEDIES,
+  disk_full: [],
 };
 
 /** The kinds of objects that have a page. Problems about other kinds of objects appear only on the overview. */
