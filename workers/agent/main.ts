@@ -213,7 +213,6 @@ async function serve(paths: AgentPaths): Promise<number> {
   const logArchive = createLogArchive(paths);
   const components: AgentComponents = await createComponents(paths, config, stores, logArchive);
   const { core, facts, imagePruner, engine, ingress, images, folders } = components;
-  const reporter = new HostReporter(core, facts, paths.stateDir);
   void removeLeftoverCopies(paths.stateDir, core.log);
   const groupId = groupIdOf("davit");
   const controlServer = listenForControlStreams(`${paths.runtimeDir}/control.sock`, groupId, (stream) =>
@@ -237,6 +236,7 @@ async function serve(paths: AgentPaths): Promise<number> {
   const stopRequest = createStopSignal(systemd, core);
   systemd.ready();
   const watchdogTimer = startWatchdog(systemd, core);
+  const reporter = new HostReporter(core, facts, paths.stateDir);
   reporter.start();
   applyPriorities(runOnHost, UNIT_DIRECTORY).catch((error: unknown) =>
     core.log.warn("cannot give davit priority over containers", { reason: reasonOf(error) }),
@@ -254,9 +254,7 @@ async function serve(paths: AgentPaths): Promise<number> {
   await core.run(stopRequest);
   systemd.stopping();
   clearInterval(watchdogTimer);
-  reporter.stop();
-  imagePruner.stop();
-  diskRecovery.stop();
+  for (const part of [reporter, imagePruner, diskRecovery]) part.stop();
   controlServer.stop(true);
   for (const server of [httpServer, ...localServers]) server.close();
   await endPauses();
