@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { restartService } from "#core/commands/services/services.ts";
+import { startService, stopService } from "#core/commands/services/stop-start.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { memoryProblems } from "#core/problems/growth.ts";
 import { type ServiceChanges, serviceOf, stackOf } from "#test/fakes/stacks.ts";
@@ -100,6 +101,25 @@ describe("the disk", () => {
     run(20 * MINUTE);
     expect([tasksOf("log").length, statusOf("log")?.state]).toEqual([1, "failed"]);
     expect(cluster.nodes.flatMap(({ engine }) => engine.running)).toEqual([]);
+  });
+
+  test("a stopped service keeps its large files, until it runs on another node", () => {
+    const { cluster, host, usage, run, tasksOf } = start({ log: LOG }, 2);
+    run(4 * MINUTE);
+    void cluster.machine.command(stopService({ ref: "shop_log" }));
+    run(MINUTE);
+    expect(usage.freeDisk).toBeLessThan(160);
+    void cluster.machine.command(startService({ ref: "shop_log" }));
+    run(8_000);
+    expect([tasksOf("log").map(({ nodeId }) => nodeId === host.id), usage.freeDisk]).toEqual([[true, false], 1_800]);
+  });
+
+  test("a volume that has filled the disk stays named while its service is stopped", () => {
+    const { cluster, usage, run, growth } = start({ db: { volume: "data" } });
+    run(4 * MINUTE, () => void (usage.volume += Math.min(1, usage.freeDisk)));
+    void cluster.machine.command(stopService({ ref: "shop_db" }));
+    run(MINUTE);
+    expect(growth()?.disk).toMatchObject({ service: "shop_db", kind: "volume" });
   });
 
   test.each([14, 300])("an import of 80 percent of the disk at %d MiB a second is not touched", (perSecond) => {

@@ -119,6 +119,19 @@ test.each(["n1", "n2"])(
   },
 );
 
+test("a stopped service's large files go once it runs on another node", async () => {
+  await other.mustDeploy(app("n2"));
+  await fillTo("n2", 0.91, "/log");
+  await untilProblem("node_disk_low", "other_app has grown most", 30_000);
+  await davit("stop", "other_app");
+  expect(usedFraction("n2")).toBeGreaterThan(0.9);
+  await other.mustDeploy(app("n1"));
+  await davit("start", "other_app");
+  await untilRoom("n2");
+  await other.remove();
+  await untilNoProblem();
+});
+
 test("a volume that fills the disk is named, and neither its task nor one with a large old file is stopped", async () => {
   await other.mustDeploy(app("n2", undefined, { volumes: ["files:/files"] }), ["files"]);
   await fillTo("n2", 0.75, "/large");

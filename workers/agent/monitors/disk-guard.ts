@@ -113,7 +113,6 @@ export class DiskGuard {
   #dataFolders(): readonly (DataFolder & { readonly service: string })[] {
     return this.#context
       .containers()
-      .filter(({ task }) => task.desired === "running")
       .flatMap(({ task, container }) =>
         this.#reader.dataOf(task, container).map((folder) => ({ ...folder, service: task.serviceName })),
       );

@@ -6,6 +6,7 @@ import type { TaskId } from "#core/base/ids.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { QUOTE_OUTPUT } from "#core/facts/services/quoted-output.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { Endpoint } from "#core/model/network/routes.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 import { MAX_EXPECTED_PAUSE_MS } from "#core/protocol/moment-calls.ts";
@@ -207,16 +208,19 @@ function planShutdown(
 }
 
 function removalsAfterShutdown(
-  { evictedImageIds, diskShortage, tasks }: PlanInput,
-  { taskId, isUpdated, serviceId, slot }: TaskAssignment,
+  { evictedImageIds, diskShortage, tasks, routesOf }: PlanInput,
+  { taskId, isUpdated, isJob, serviceId, serviceName, slot }: TaskAssignment,
   run: TaskRun,
   containers: readonly ObservedContainer[],
 ): readonly Operation[] {
   const evicted = containers.filter(({ imageId }) => evictedImageIds?.has(imageId));
   const kept = isUpdated === true && run.kept !== undefined ? earlierContainers(run, containers) : [];
   // A task that was only stopped keeps its files, until another one takes its place.
+  const servesElsewhere = (other: Endpoint): boolean =>
+    other.taskId !== taskId && other.slot === slot && other.standing === "in";
   const isReplaced = (): boolean =>
     isUpdated === true ||
+    (slot > 0 && !isJob && routesOf(serviceName)?.endpoints.some(servesElsewhere) === true) ||
     tasks
       .values()
       .some(
