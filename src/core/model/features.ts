@@ -23,6 +23,8 @@ export const FIRST_PROTOCOL = {
   mergedEdits: 12,
   /** Agents report `ingressFault`. */
   ingressFaults: 12,
+  /** Agents copy a registry's image from each other when the registry fails. */
+  imageCopies: 12,
 } as const;
 
 export type Feature = keyof typeof FIRST_PROTOCOL;

@@ -55,6 +55,20 @@ test("a drain asks about an image that the other node cannot get", async () => {
   expect(await decline(serving, "node drain n1 --move-volumes")).toContain("unless n2 gets the image web:v1");
 });
 
+test.each([
+  ["the node that runs it", PROTOCOL_VERSION, [N1], false],
+  ["no node", PROTOCOL_VERSION, [], true],
+  ["a node whose agent copies no images", PROTOCOL_VERSION - 1, [N1], true],
+])("while the registry is down, a drain knows what an image on %s is worth", async (_, protocol, holders, isMissed) => {
+  const serving = await deployOnN1({ app: { ...APP, image: `web@sha256:${"a".repeat(64)}` } });
+  const { backend } = serving;
+  backend.registry = undefined;
+  backend.model.useOldAgent(N1, protocol);
+  backend.localImageOf = (node) => ({ isPresent: holders.includes(node), volumes: [] });
+  const output = await decline(serving, "node drain n1 --move-volumes --dry-run");
+  expect([output.includes("shop_a"), output.includes("unless n2 gets the image")]).toEqual([true, isMissed]);
+});
+
 test.each(["drain n1 --detach", "rm n1"])(
   "node %s asks about a service that fits nowhere else, and a script needs --yes",
   async (command) => {
