@@ -166,7 +166,8 @@ test("on a disk that stays full, the agent stores any number of changes, and sto
     await cluster.coordinator.untilConnected();
     await untilProblem("node_disk_low", "little or no space left");
     await davit("stop", "other_app");
-    expect(await lab.on("n2", "docker ps -q")).toBe("");
+    // Docker's list shows the last state that it could write to the disk.
+    expect(await lab.on("n2", "docker inspect -f '{{.State.Status}}' $(docker ps -aq)")).toBe("exited");
     await other.remove();
     await waitUntil("its container is removed", 60_000, async () => (await lab.on("n2", "docker ps -aq")) === "");
   } finally {
