@@ -17,7 +17,7 @@ test("a plan shows its dangers, and a later rollback asks in a dialog before it 
     await page.getByRole("button", { name: "Show the plan" }).click();
     await expectText(main, planText);
     await page.getByRole("button", { name: button, exact: true }).click();
-    await page.getByRole("link", { name: "blog_web" }).waitFor();
+    await page.getByRole("link", { name: /^blog_web ./ }).waitFor();
     backend.run(60_000);
   };
   const names = async () => (await client("GET /v1/services", { stack: "blog" })).map(({ name }) => name);

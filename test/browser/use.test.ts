@@ -112,7 +112,7 @@ test("the dashboard shows Compose errors with their line, accepts uploads from W
   await expectText(main, "The plan appears here");
   await showPlan();
   await page.getByRole("button", { name: "Deploy blog" }).click();
-  await expectText(page.getByRole("link", { name: "blog_web" }), "blog:2");
+  await expectText(page.getByRole("link", { name: /^blog_web ./ }), "blog:2");
 });
 
 test("the dashboard suggests adding a missing node label, and pressing Enter in the value field saves the label without a line break", async () => {
