@@ -58,3 +58,18 @@ test("an image that its registry has lost passes from node to node, until the la
   await stack.untilReason("db", /was not found/);
   expect(await davit("status")).toContain("no other node has supplied it");
 }, 600_000);
+
+test("while the registry is down, a drain plans the move of a volume, and its service follows", async () => {
+  await pushVersions(lab, "redis", "kept", ["1"]);
+  const stack = new LabStack(cluster, "kept");
+  await stack.mustDeploy({ db: { image: `${lab.registry}/kept:1`, volumes: ["data:/data"] } }, ["data"]);
+  await davit("exec", "kept_db", "--", "sh", "-c", "echo orders > /data/note");
+  await davit("stack", "rm", "reg", "--yes");
+  await davit("node", "activate", "n2");
+  await lab.registryDown();
+  // Without --yes, a plan that expects the image to be missing is refused.
+  await davit("node", "drain", "n1", "--to", "n2");
+  await stack.untilHealthy("db", 1, ["n2"]);
+  expect(await davit("exec", "kept_db", "--", "cat", "/data/note")).toContain("orders");
+  await lab.registryUp();
+}, 300_000);

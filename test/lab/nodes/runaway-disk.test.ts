@@ -147,6 +147,11 @@ test("a volume that fills the disk is named, and neither its task nor one with a
   const { remedy } = await untilProblem("node_disk_low", "its volume other_files takes", 30_000);
   expect(remedy).toContain("`davit volume move other_files`");
   expect(await other.tasks("app")).toMatchObject([{ attempt: 1, healthy: true }]);
+  await davit("stop", "other_app");
+  await fillDisk(lab, "n2");
+  await untilProblem("node_disk_low", "little or no space left");
+  await untilProblem("node_disk_low", "its volume other_files takes", 30_000);
+  await freeDisk(lab, "n2");
   await davit("stack", "rm", "other", "--volumes", "--yes");
   await untilRoom("n2");
 });
