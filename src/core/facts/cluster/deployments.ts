@@ -35,9 +35,14 @@ export function deploymentToUndo(history: History): Deployment | undefined {
   return history.findLast(({ isRollback }) => isRollback !== true);
 }
 
+/** A rollback with data may have gone further back than the last good deployment. No later rollback leads forward. */
 export function deploymentToReturnTo(history: History): Deployment | undefined {
   const undone = deploymentToUndo(history)?.number ?? 0;
-  return history.findLast(({ number, outcome }) => number < undone && outcome === "succeeded");
+  const reached = history.findLast(({ number, returnsTo }) => number > undone && returnsTo !== undefined)?.returnsTo;
+  return (
+    history.find(({ number }) => number === reached) ??
+    history.findLast(({ number, outcome }) => number < undone && outcome === "succeeded")
+  );
 }
 
 /**

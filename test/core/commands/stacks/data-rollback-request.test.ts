@@ -3,8 +3,11 @@
 import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import { endBackups } from "#core/commands/backups/cluster-settings.ts";
+import { rollbackService } from "#core/commands/services/services.ts";
 import { requestDataRollback } from "#core/commands/stacks/data-rollback-request.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { recordDeployments } from "#core/commands/stacks/record-deployment.ts";
+import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
 import { useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
 import { moveVolume, resolveImportTarget } from "#core/commands/volumes/volume-transfers.ts";
 import { dataRollbackOf } from "#core/facts/cluster/data-rollbacks.ts";
@@ -172,4 +175,13 @@ test("a node that was lost while its stack stopped gets its old data only after 
   expect(folder()?.state).toBe("staged");
   finish(model);
   expect(folder()?.state).toBe("swapped");
+});
+
+test("a plain rollback after one with data does not lead forward to a deployment between the attempts", () => {
+  const bad = deployStack(composeStack("shop", { ...shopServices("v2"), search: { image: "search:v2" } }));
+  const webOnly = recordDeployments(rollbackService({ ref: "shop_web" }));
+  const model = backedUpShop().update(bad).update(webOnly).update(bad);
+  const { rollback } = model.requestDataRollback();
+  expect(rollback.returnsTo).toBe(1);
+  expect(() => finish(model).apply(rollbackStack("shop", true))).toThrow("already rolled back");
 });
