@@ -4,6 +4,7 @@
 import { knownFoldersIn } from "#core/assignments/folder-uses.ts";
 import { labelOf } from "#core/backups/cluster/data.ts";
 import { findSaved, heldAfter, isTooLarge, missingDataError } from "#core/backups/cluster/entries.ts";
+import { liveDatabaseFields } from "#core/backups/consistency.ts";
 import { linkedGroupOf, type MomentResult, stackMomentWarnings } from "#core/backups/moments.ts";
 import { writtenByOf } from "#core/backups/written-by.ts";
 import { DavitError } from "#core/base/errors.ts";
@@ -168,11 +169,13 @@ function saveAtOneMoment(input: StackBackupInput, all: readonly Found[], save: S
 }
 
 function savedDataOf(backup: ClusterBackup, data: Found, created: CreatedSnapshot | undefined): SavedData {
-  const { bytes = 0, snapshot, moment } = created ?? {};
-  const held = heldAfter(findSaved(backup, data), bytes, backup.run?.isForced === true);
+  const { bytes = 0, snapshot, moment, liveDatabase } = created ?? {};
+  const previous = findSaved(backup, data);
+  const held = heldAfter(previous, bytes, backup.run?.isForced === true);
   return {
     ...nameOf(data),
     ...(snapshot && { snapshot, consistency: moment?.liveReason === undefined ? consistencyOf(data) : "live" }),
+    ...liveDatabaseFields(liveDatabase, previous),
     bytes,
     diskBytes: diskBytesOf(data),
     ...(data.facts.kind === "file" && { isFile: true }),

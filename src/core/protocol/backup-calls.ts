@@ -194,5 +194,8 @@ export const BEFORE_SKIPPED_TAG = "davit-before-skipped";
  * retention policy counts snapshots with different tags apart.
  */
 export const VOLUME_ID_PATTERN_PREFIX = "/made-by-davit-volume/";
-/** A pattern of the same kind holds the snapshot's consistency: "live", "before", or "moment/" and its time in ms. */
+/**
+ * A pattern of the same kind holds the snapshot's consistency: "before", "moment/" and its time in ms, "live", or
+ * "live/" and the name of the database that was running.
+ */
 export const CONSISTENCY_PATTERN_PREFIX = "/davit-consistency/";

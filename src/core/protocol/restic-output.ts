@@ -77,10 +77,11 @@ function volumeIdOf(excludes: readonly string[]): Pick<Snapshot, "volumeId"> {
   return pattern === undefined ? {} : { volumeId: pattern.slice(VOLUME_ID_PATTERN_PREFIX.length) };
 }
 
-function consistencyOf(excludes: readonly string[]): Pick<Snapshot, "consistency" | "momentMs"> {
+function consistencyOf(excludes: readonly string[]): Pick<Snapshot, "consistency" | "momentMs" | "liveDatabase"> {
   const pattern = excludes.find((candidate) => candidate.startsWith(CONSISTENCY_PATTERN_PREFIX)) ?? "";
-  const [consistency, time = ""] = pattern.slice(CONSISTENCY_PATTERN_PREFIX.length).split("/");
-  if (consistency === "moment" && /^\d+$/.test(time)) return { consistency, momentMs: Number(time) };
+  const [consistency, detail = ""] = pattern.slice(CONSISTENCY_PATTERN_PREFIX.length).split("/");
+  if (consistency === "moment" && /^\d+$/.test(detail)) return { consistency, momentMs: Number(detail) };
+  if (consistency === "live" && /^[\w ]{1,40}$/.test(detail)) return { consistency, liveDatabase: detail };
   return consistency === "live" || consistency === "before" ? { consistency } : {};
 }
 

@@ -96,5 +96,5 @@ export function heldNote({ name, bytes, held }: SavedData): readonly string[] {
 }
 
 export function snapshotsOf({ data }: StackEntry): readonly string[] {
-  return data.flatMap(({ snapshot, held }) => [snapshot ?? [], held?.snapshot ?? []].flat());
+  return data.flatMap((one) => [one, one.held, one.lastConsistent].flatMap((kept) => kept?.snapshot ?? []));
 }

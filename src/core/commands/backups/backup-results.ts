@@ -2,6 +2,7 @@
 // commits them. The commands that request these runs are in volume-backups.ts. Pure.
 
 import type { ErrorKind } from "#contract/base/constants.ts";
+import { liveDatabaseFields } from "../../backups/consistency.ts";
 import { lastBackupWarnings } from "../../backups/holds.ts";
 import { missingLoginAdvice } from "../../backups/login.ts";
 import { putBackupRecord, releaseBackupRepositories, withOwnedRepository } from "../../backups/ownership.ts";
@@ -93,6 +94,7 @@ export type CompletedBackup = FinishedRun & {
   readonly hasRecoveryPassword?: true;
   readonly earlierSnapshots?: readonly string[];
   readonly consistency?: BackupConsistency | undefined;
+  readonly liveDatabase?: string;
   readonly pauseMs?: number | undefined;
   readonly futilePauses?: FutilePauses | undefined;
   readonly seenSnapshots?: readonly string[];
@@ -172,15 +174,19 @@ function lastBackupOf(
     earlierSnapshots,
     seenSnapshots,
     consistency,
+    liveDatabase,
+    usedSettings,
+    startsAgain,
     pauseMs,
     futilePauses,
     warnings = [],
     retentionPauses = [],
   }: CompletedBackup,
-  { lastBackup: previous }: VolumeBackup,
+  { lastBackup: previous, usedSettings: previousSettings }: VolumeBackup,
 ): NonNullable<VolumeBackup["lastBackup"]> {
   // The first backup counts as rewritten, because nothing shows yet that any file outlasts a backup.
   const isRewritten = unchangedFiles < minUnchangedFilesOf(previous?.files ?? files ?? 0);
+  const hasPrevious = previousSettings?.repository === usedSettings.repository && startsAgain !== true;
   return {
     atMs: nowMs,
     snapshot,
@@ -188,6 +194,7 @@ function lastBackupOf(
     ...(files === undefined ? {} : { files }),
     ...(isRewritten && { isRewritten }),
     ...(consistency && { consistency }),
+    ...liveDatabaseFields(liveDatabase, hasPrevious ? previous : undefined),
     ...optionalField("pauseMs", pauseMs),
     ...(futilePauses && { futilePauses }),
     ...(origin && { origin }),

@@ -67,7 +67,11 @@ export function prepareIndex(ref: RunRef, images: readonly SavedImage[], existin
 function withExisting(record: StackBackup, existing: ReadonlySet<string>): StackBackup {
   const { stack, entry, failure } = record;
   if (entry === undefined) return record;
-  const data = entry.data.map(({ held, ...rest }) => (held && existing.has(held.snapshot) ? { ...rest, held } : rest));
+  const data = entry.data.map(({ held, lastConsistent, ...rest }) => ({
+    ...rest,
+    ...(held && existing.has(held.snapshot) && { held }),
+    ...(lastConsistent && existing.has(lastConsistent.snapshot) && { lastConsistent }),
+  }));
   if (snapshotsOf({ ...entry, data }).every((id) => existing.has(id))) return { ...record, entry: { ...entry, data } };
   return { stack, failure: failure ?? "its snapshots are gone from the repository" };
 }

@@ -3,7 +3,7 @@
 
 import type { ServiceId } from "../../base/ids.ts";
 import type { JobSchedule } from "../services/job.ts";
-import type { BackupConsistency, NextScheduledRun } from "../volumes/volume-backup.ts";
+import type { BackupSoundness, NextScheduledRun } from "../volumes/volume-backup.ts";
 
 /** The restic repository inside the place that the user has named. No volume can have this name. */
 export const CLUSTER_FOLDER = "_cluster";
@@ -16,20 +16,20 @@ export type DataKind = "volume" | "host_folder" | "image_volume";
 /** `name` is a volume's name, a path on the host, or SERVICE:PATH for an image's volume. */
 export type DataName = { readonly kind: DataKind; readonly name: string; readonly node: string };
 
-export type SavedData = DataName & {
-  /** Absent if the data did not exist yet. */
-  readonly snapshot?: string;
-  /** The size of its files, and the space that they took on disk. */
-  readonly bytes: number;
-  readonly diskBytes: number;
-  /** Set if a path on the host is a single file. */
-  readonly isFile?: true;
-  readonly consistency?: BackupConsistency;
-  /** For a volume: the generation of its data. */
-  readonly generation?: string;
-  /** The last backup before most of the data vanished. It stays until the data is back, or a run is forced. */
-  readonly held?: { readonly snapshot: string; readonly bytes: number };
-};
+export type SavedData = DataName &
+  BackupSoundness & {
+    /** Absent if the data did not exist yet. */
+    readonly snapshot?: string;
+    /** The size of its files, and the space that they took on disk. */
+    readonly bytes: number;
+    readonly diskBytes: number;
+    /** Set if a path on the host is a single file. */
+    readonly isFile?: true;
+    /** For a volume: the generation of its data. */
+    readonly generation?: string;
+    /** The last backup before most of the data vanished. It stays until the data is back, or a run is forced. */
+    readonly held?: { readonly snapshot: string; readonly bytes: number };
+  };
 
 /** The last complete backup of a stack. */
 export type StackEntry = {

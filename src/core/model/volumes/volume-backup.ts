@@ -48,10 +48,21 @@ export type Snapshot = WrittenBy & {
   readonly volumeId?: string;
   /** Absent for incomplete snapshots, if `before` did not run, and for old snapshots. */
   readonly consistency?: BackupConsistency;
+  /** For a live snapshot: the program, such as PostgreSQL, whose database was running on the files. */
+  readonly liveDatabase?: string;
   /** The moment that the snapshot shows, which is shortly before `atMs`. */
   readonly momentMs?: number;
   /** The ID that it had before its tags were changed. */
   readonly originalId?: string;
+};
+
+/** What the record of a backup says about its state. */
+export type BackupSoundness = {
+  readonly consistency?: BackupConsistency;
+  /** As in `Snapshot`. */
+  readonly liveDatabase?: string;
+  /** With `liveDatabase`: the last crash-consistent backup before this one, which stays in the repository. */
+  readonly lastConsistent?: SnapshotSize & { readonly atMs: number };
 };
 
 /** How much of a volume's files a backup has read. The total grows while restic is still counting. It is not stored. */
@@ -199,12 +210,11 @@ export type VolumeBackup = {
    */
   readonly stagedRestore?: { readonly transferId: string; readonly repository: string; readonly backup?: BackupNote };
   /** The last successful backup. `warnings` describes the backup settings that had no effect. */
-  readonly lastBackup?: {
+  readonly lastBackup?: BackupSoundness & {
     readonly atMs: number;
     readonly snapshot: string;
     readonly bytes: number;
     readonly warnings?: readonly string[];
-    readonly consistency?: BackupConsistency;
     /** The longest pause of the volume's services during the backup. Absent if there was none. */
     readonly pauseMs?: number;
     readonly futilePauses?: FutilePauses;
@@ -289,6 +299,8 @@ export type SnapshotResult = {
    * The most recent earlier snapshots, as the node recorded them with the data. Absent if the node cannot record them.
    */
   readonly earlierSnapshots?: readonly string[];
+  /** As in `Snapshot`. */
+  readonly liveDatabase?: string;
   /** Says what has changed, if the snapshot does not show the requested moment. */
   readonly change?: string;
   /** Names the files that are missing from the snapshot, if there are any. */

@@ -33,6 +33,7 @@ import { setAsideOutdatedSqliteCopies } from "../moment/sqlite-copies.ts";
 import { findPathsOutsideVolume } from "../store/outside-paths.ts";
 import { withHooks } from "./hooks.ts";
 import { recordLastBackup, recordSnapshotId } from "./known-snapshots.ts";
+import { findLiveDatabase } from "./live-database.ts";
 import { type Restic, resticError } from "./restic.ts";
 import { cacheSnapshotSize } from "./snapshots.ts";
 
@@ -40,7 +41,10 @@ const EXIT_INCOMPLETE = 3;
 /** Limits how many errors are kept in memory. Any further errors count as unreadable files. */
 const MAX_FILE_ERRORS = 100_000;
 
-type CreatedSnapshot = Pick<SnapshotResult, "snapshot" | "bytes" | "addedBytes" | "readFailure" | "change">;
+type CreatedSnapshot = Pick<
+  SnapshotResult,
+  "snapshot" | "bytes" | "addedBytes" | "readFailure" | "change" | "liveDatabase"
+>;
 
 /** `marks` are the options that record in the snapshot how it was made. */
 type SnapshotOptions = {
@@ -75,11 +79,10 @@ export async function backUp(restic: Restic, request: SnapshotRequest): Promise<
     // The flush may report errors of other files on the same disk, which must not prevent this backup.
     await host.run(flushArgv(path), { signal });
     const consistency = hooks.before === undefined ? "live" : "before";
-    const marks = [
-      isBeforeSkipped ? `--tag=${BEFORE_SKIPPED_TAG}` : `--exclude=${CONSISTENCY_PATTERN_PREFIX}${consistency}`,
-      ...writerMarks,
-    ];
-    return await createSnapshot(restic, path, { readsAllFiles, marks });
+    const liveDatabase = consistency === "live" ? await findLiveDatabase(host, volume, path) : undefined;
+    const pattern = `${CONSISTENCY_PATTERN_PREFIX}${consistency}${liveDatabase === undefined ? "" : `/${liveDatabase}`}`;
+    const marks = [isBeforeSkipped ? `--tag=${BEFORE_SKIPPED_TAG}` : `--exclude=${pattern}`, ...writerMarks];
+    return { ...(await createSnapshot(restic, path, { readsAllFiles, marks })), ...(liveDatabase && { liveDatabase }) };
   };
   const hookInput = { volumeId: access.volumeId, volume, hooks, signal };
   // Until a snapshot of one moment is confirmed, another one may have to be read.

@@ -88,7 +88,7 @@ function runningById(containers: readonly MountingContainer[]): ReadonlyMap<stri
 }
 
 async function containersUsing(
-  { volumes }: OperationContext,
+  { volumes }: Pick<OperationContext, "volumes">,
   names: readonly string[],
 ): Promise<readonly MountingContainer[]> {
   return (await Promise.all(names.map((name) => volumes.containersUsing(name)))).flat();
@@ -96,7 +96,7 @@ async function containersUsing(
 
 /** Lists the containers that can write to one of the volumes or paths of the host, running or not. */
 export async function writersOf(
-  context: OperationContext,
+  context: Pick<OperationContext, "volumes">,
   names: readonly string[],
 ): Promise<readonly MountingContainer[]> {
   const { paths = [], volumes = [] } = Object.groupBy(names, (name) => (isHostPath(name) ? "paths" : "volumes"));
