@@ -34,6 +34,7 @@ import { dataRollbackHandlers } from "./handlers/services/data-rollbacks.ts";
 import { jobHandlers } from "./handlers/services/jobs.ts";
 import { rolloutHandlers } from "./handlers/services/rollouts.ts";
 import { serviceHandlers } from "./handlers/services/services.ts";
+import { stackRestoreHandlers } from "./handlers/services/stack-restores.ts";
 import { stackHandlers } from "./handlers/services/stacks.ts";
 import { taskStreamHandlers } from "./handlers/services/task-streams.ts";
 import { taskHandlers } from "./handlers/services/tasks.ts";
@@ -122,6 +123,7 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
     ...limitHandlers(deps),
     ...stackHandlers(deps),
     ...dataRollbackHandlers(deps),
+    ...stackRestoreHandlers(deps),
     ...accessHandlers(deps),
     ...grantHandlers(deps),
     ...ingressHandlers(deps),

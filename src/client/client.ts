@@ -77,6 +77,8 @@ const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
   ["GET /v1/volumes/{ref}/snapshots", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/volumes/{ref}/snapshots/search", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/stacks/{name}/earlier-backups", SNAPSHOTS_TIMEOUT_MS],
+  ["GET /v1/stacks/{name}/snapshots", SNAPSHOTS_TIMEOUT_MS],
+  ["POST /v1/stacks/{name}/restore", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/cluster-backup/preview", SNAPSHOTS_TIMEOUT_MS],
   ["PATCH /v1/cluster-backup", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/volumes/{ref}/restore", SNAPSHOTS_TIMEOUT_MS],

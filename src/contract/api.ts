@@ -26,6 +26,7 @@ import * as images from "./services/images.ts";
 import * as jobs from "./services/jobs.ts";
 import * as rollouts from "./services/rollouts.ts";
 import * as services from "./services/services.ts";
+import * as stackRestores from "./services/stack-restores.ts";
 import * as stacks from "./services/stacks.ts";
 import * as taskStreams from "./services/task-streams.ts";
 import * as tasks from "./services/tasks.ts";
@@ -47,6 +48,7 @@ const CONTRACT = {
   ...limits,
   ...stacks,
   ...dataRollbacks,
+  ...stackRestores,
   ...access,
   ...grants,
   ...images,

@@ -3,7 +3,16 @@
 
 import type { ClusterBackupBackend } from "#api/backend/cluster-backups.ts";
 import { labelOf } from "#core/backups/cluster/data.ts";
-import { clusterBackupOf, findSaved, heldAfter, isTooLarge } from "#core/backups/cluster/entries.ts";
+import {
+  clusterBackupOf,
+  entriesOf,
+  findSaved,
+  heldAfter,
+  isTooLarge,
+  snapshotsOf,
+} from "#core/backups/cluster/entries.ts";
+import { INDEX_LABEL, indexTags } from "#core/backups/cluster/repository.ts";
+import { writtenByOf } from "#core/backups/written-by.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { dataByStack, imagesToSave, planStack, type StackPlan } from "#core/commands/backups/cluster-run-plan.ts";
 import { finishRun, prepareIndex, recordStack } from "#core/commands/backups/cluster-run-results.ts";
@@ -15,7 +24,13 @@ import { keptNameOf, recordItem, recordSwaps, swapActionOf } from "#core/command
 import { replacedDataName } from "#core/commands/volumes/replaced-data.ts";
 import { beginCutover, completeTransfer, nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
 import { dataRollbacksOf, isUnfinished } from "#core/facts/cluster/data-rollbacks.ts";
-import type { ClusterBackup, RepositorySettings, SavedData, StackEntry } from "#core/model/cluster/cluster-backup.ts";
+import type {
+  ClusterBackup,
+  ListedSnapshot,
+  RepositorySettings,
+  SavedData,
+  StackEntry,
+} from "#core/model/cluster/cluster-backup.ts";
 import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 import { applyChanges, type State, type World } from "#core/model/world.ts";
 import { mapCurrent } from "#core/volumes/copy-list.ts";
@@ -43,6 +58,7 @@ export class FakeClusterBackups implements ClusterBackupBackend {
   readonly #attempts = new Map<string, BackupAttempt>();
   readonly files = new FakeSnapshotFiles();
   readonly #snapshots: (Snapshot & { readonly label: string })[] = [];
+  readonly #indexes: ListedSnapshot[] = [];
   readonly #model: WorldModel;
 
   constructor(model: WorldModel) {
@@ -91,7 +107,7 @@ export class FakeClusterBackups implements ClusterBackupBackend {
             this.#apply(recordItem(rollback, item, { state: "swapped", keptAs: keptNameOf(item) }));
         this.#apply(recordSwaps(rollback, worldOf, nowMs));
       }
-      this.#apply(nextStage(rollback, nowMs));
+      this.#apply(nextStage(rollback, worldOf, nowMs));
     }
     for (const transfer of state.volumeTransfer.values()) {
       const { id, volumeIds } = transfer;
@@ -114,6 +130,15 @@ export class FakeClusterBackups implements ClusterBackupBackend {
     this.#open();
     return new Map(this.#snapshots.map((snapshot) => [snapshot.label, snapshot]));
   };
+
+  readonly listing: ClusterBackupBackend["listing"] = async () => {
+    this.#open();
+    return this.listed;
+  };
+
+  get listed(): readonly ListedSnapshot[] {
+    return [...this.#snapshots.map((snapshot) => ({ ...snapshot, tags: [] })), ...this.#indexes];
+  }
 
   readonly snapshotsOf = async (volume: string): Promise<readonly Snapshot[]> => {
     this.#open();
@@ -162,13 +187,17 @@ export class FakeClusterBackups implements ClusterBackupBackend {
       snapshot: this.#store(reference, config.sizeBytes),
     }));
     this.#apply(prepareIndex(ref, images, new Set(this.#snapshots.map(({ id }) => id))));
+    const snapshots = entriesOf(clusterBackupOf(state) ?? backup).flatMap(snapshotsOf);
+    const tags = indexTags(this.#indexes, { writerId: "cluster", runId: ref.id, snapshots });
+    this.#indexes.push({ id: `index${this.#indexes.length}`, atMs: this.#model.nowMs, label: INDEX_LABEL, tags });
   }
 
   #save(backup: ClusterBackup, { stack, versions, data }: StackPlan): StackEntry {
     const { large = [], small = [] } = Object.groupBy(data, (one) =>
       isTooLarge(backup, one, this.#factsOf(one.source)) ? "large" : "small",
     );
-    const saved = small.map(({ kind, name, node, source }): SavedData => {
+    const saved = small.map((one): SavedData => {
+      const { kind, name, node, source } = one;
       const bytes = this.#factsOf(source).diskBytes;
       const held = heldAfter(findSaved(backup, { kind, name, node }), bytes, backup.run?.isForced === true);
       return {
@@ -177,7 +206,10 @@ export class FakeClusterBackups implements ClusterBackupBackend {
         node,
         bytes,
         diskBytes: bytes,
-        snapshot: this.#store(labelOf({ kind, name, node }), bytes),
+        snapshot: this.#store(labelOf({ kind, name, node }), bytes, {
+          ...writtenByOf(this.#model.state, one),
+          ...(this.live.has(source) && { consistency: "live", liveDatabase: "PostgreSQL" }),
+        }),
         ...(this.live.has(source) && { consistency: "live" }),
         ...(held && { held }),
       };
@@ -197,9 +229,9 @@ export class FakeClusterBackups implements ClusterBackupBackend {
     return { kind: "folder", diskBytes, isEmpty: diskBytes === 0 };
   }
 
-  #store(label: string, bytes: number): string {
+  #store(label: string, bytes: number, marks: Partial<Snapshot> = {}): string {
     const id = `cc${String(this.#snapshots.length + 1).padStart(6, "0")}`;
-    this.#snapshots.push({ id, atMs: this.#model.nowMs, bytes, label });
+    this.#snapshots.push({ id, atMs: this.#model.nowMs, bytes, label, ...marks });
     return id;
   }
 

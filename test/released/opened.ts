@@ -130,6 +130,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
       endUpdateBackup: () => undefined,
       prepareRepository: unreachable,
       newestSnapshots: unreachable,
+      listing: unreachable,
       snapshotsOf: unreachable,
       readFiles: nowhere,
     },

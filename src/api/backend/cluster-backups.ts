@@ -3,7 +3,7 @@
 import type { ClusterBackupView } from "#contract/cluster/backups.ts";
 import type { NewCode } from "#core/commands/backups/new-code.ts";
 import type { BackupAttempt } from "#core/commands/backups/update-backups.ts";
-import type { DataFacts, RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
+import type { DataFacts, ListedSnapshot, RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
 import type { Node } from "#core/model/records.ts";
 import type { BackupProgress, Snapshot } from "#core/model/volumes/volume-backup.ts";
 import type { SnapshotFiles, SnapshotFilesRequest } from "#core/protocol/backup-calls.ts";
@@ -36,6 +36,8 @@ export type ClusterBackupBackend = UpdateBackupBackend & {
     request: SnapshotFilesRequest,
     signal: AbortSignal,
   ) => SnapshotFiles;
+  /** Lists the whole repository. Rejects if it is gone. */
+  readonly listing: () => Promise<readonly ListedSnapshot[]>;
   /** Opens the repository with this login, and creates it if there is none. */
   readonly prepareRepository: (settings: RepositorySettings) => Promise<void>;
   /** Returns the newest backup of each volume in the cluster's repository, also of removed ones. */

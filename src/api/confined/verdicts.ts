@@ -88,6 +88,7 @@ export const CLUSTER_BACKUP_VERDICTS: Verdicts<Backend["clusterBackups"]> = {
   endUpdateBackup: "pass",
   readFiles: "refuse",
   prepareRepository: "refuse",
+  listing: "refuse",
   newestSnapshots: "refuse",
   snapshotsOf: "refuse",
 };

@@ -18,7 +18,7 @@ const REFUSED_RENEWAL: Refusal = {
 };
 const REFUSED_CLUSTER_BACKUPS: Refusal = {
   ...REFUSED_WHOLE_CLUSTER,
-  reason: "this request restores a backup of the whole cluster",
+  reason: "this request uses the backups of the whole cluster",
 };
 const REFUSED_SHARED_SECRET: Refusal = {
   reason: "this command is for secrets that stacks share",
@@ -151,6 +151,8 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | Refusal>> = {
   "GET /v1/stacks/{name}/update-backup": ALLOWED,
   "GET /v1/stacks/{name}/data-rollback": REFUSED_CLUSTER_BACKUPS,
   "POST /v1/stacks/{name}/data-rollback": REFUSED_CLUSTER_BACKUPS,
+  "GET /v1/stacks/{name}/snapshots": REFUSED_CLUSTER_BACKUPS,
+  "POST /v1/stacks/{name}/restore": REFUSED_CLUSTER_BACKUPS,
   "GET /v1/stacks/{name}": ALLOWED,
   "GET /v1/stacks/{name}/project": ALLOWED,
   "GET /v1/stacks/{name}/deployments": ALLOWED,

@@ -41,6 +41,7 @@ import rollouts from "../../../docs/rollouts.md" with { type: "text" };
 import scheduling from "../../../docs/scheduling.md" with { type: "text" };
 import secrets from "../../../docs/secrets.md" with { type: "text" };
 import security from "../../../docs/security.md" with { type: "text" };
+import stackRestores from "../../../docs/stack-restores.md" with { type: "text" };
 import standby from "../../../docs/standby.md" with { type: "text" };
 import tenants from "../../../docs/tenants.md" with { type: "text" };
 import troubleshooting from "../../../docs/troubleshooting.md" with { type: "text" };
@@ -92,6 +93,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     scheduling,
     secrets,
     security,
+    "stack-restores": stackRestores,
     standby,
     tenants,
     troubleshooting,

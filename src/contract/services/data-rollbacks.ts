@@ -29,7 +29,11 @@ const dataRollbackSchema = z
     stage: z.enum(["preparing", "stopping", "swapping", "starting", "done", "failed"]),
     /** Why it has failed, or what it waits for. */
     message: optional(text),
-    /** The number of the deployment that has written the backup. */
+    /** Set for a restore, which changes no code: the stack that has written the backup. */
+    restoresFrom: optional(text),
+    /** For a restore: the names of the migrations that run again. */
+    migrations: optional(z.array(text)),
+    /** The number of the deployment that has written the backup. For a restore, that of the one that runs. */
     returnsTo: integer,
     /** Identifies the backup. */
     backup: text,
@@ -49,7 +53,7 @@ const dataRollbackSchema = z
   .openapi("DataRollback");
 export type DataRollbackView = Infer<typeof dataRollbackSchema>;
 
-const planSchema = z
+export const planSchema = z
   .object({
     rollback: dataRollbackSchema,
     /** Set if an earlier request is still running, or has done the same. This one has then changed nothing. */
@@ -93,7 +97,7 @@ export const requestDataRollback = endpoint("POST /v1/stacks/{name}/data-rollbac
 });
 
 export const getDataRollback = endpoint("GET /v1/stacks/{name}/data-rollback", {
-  summary: "The last rollback of a stack's data",
+  summary: "The last rollback or restore of a stack's data",
   access: "read",
   answer: dataRollbackSchema,
   params,

@@ -8,7 +8,7 @@ import { DavitError } from "#core/base/errors.ts";
 import { chooseIndexNode } from "#core/commands/backups/cluster-run-plan.ts";
 import { updateSnapshotsOf } from "#core/commands/backups/update-backups.ts";
 import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
-import type { RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
+import type { ListedSnapshot, RepositorySettings } from "#core/model/cluster/cluster-backup.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
 import { clusterTargetOf } from "../volumes/backup-targets.ts";
 import type { BackupTarget } from "../volumes/clients/repository-client.ts";
@@ -35,7 +35,10 @@ export function createClusterBackups(
       hint: "see `davit node ls`",
     });
   };
+  const listing = (): Promise<readonly ListedSnapshot[]> =>
+    listExisting(client, clusterBackupOf(queue.state), targetOf);
   const backend: ClusterBackupBackend = {
+    listing,
     activity: () => backups.activity,
     arrivedBytes: () => rebuild.arrivedBytes,
     inspect: client.inspect,
@@ -54,22 +57,17 @@ export function createClusterBackups(
     },
     newestSnapshots: async () => {
       const backup = clusterBackupOf(queue.state);
-      const listing = (backup && (await listRepository(client, targetOf(backup, INDEX_LABEL)))) ?? [];
-      const needed = neededSnapshots(listing);
-      const valid = listing.filter(({ id }) => needed.has(id)).sort((a, b) => a.atMs - b.atMs);
+      const listed = (backup && (await listRepository(client, targetOf(backup, INDEX_LABEL)))) ?? [];
+      const needed = neededSnapshots(listed);
+      const valid = listed.filter(({ id }) => needed.has(id)).sort((a, b) => a.atMs - b.atMs);
       return new Map(valid.map((snapshot) => [snapshot.label, snapshot]));
     },
     snapshotsOf: async (volume) => {
       const backup = clusterBackupOf(queue.state);
       if (backup === undefined) return [];
       const target = targetOf(backup, volume);
-      const listing = await listRepository(client, target);
-      if (listing === undefined)
-        throw new DavitError("unavailable", `${backup.repository} no longer has the cluster's backups`, {
-          hint: "check that its disk is mounted",
-        });
       const valid = new Set([
-        ...neededSnapshots(listing),
+        ...neededSnapshots(await listing()),
         ...entriesOf(backup).flatMap(snapshotsOf),
         ...updateSnapshotsOf(queue.state),
       ]);
@@ -77,6 +75,18 @@ export function createClusterBackups(
     },
   };
   return { backend, controllers: [backups, rebuild, updates, new DataRollbackController(context, input)] };
+}
+
+async function listExisting(
+  client: Input["client"],
+  backup: RepositorySettings | undefined,
+  targetOf: (settings: RepositorySettings, label: string) => BackupTarget,
+): Promise<readonly ListedSnapshot[]> {
+  const listed = backup === undefined ? [] : await listRepository(client, targetOf(backup, INDEX_LABEL));
+  if (listed !== undefined) return listed;
+  throw new DavitError("unavailable", `${backup?.repository} no longer has the cluster's backups`, {
+    hint: "check that its disk is mounted",
+  });
 }
 
 /** Both write to the repository, and old backups are removed only while no update is being backed up. */

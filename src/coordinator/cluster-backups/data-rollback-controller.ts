@@ -66,7 +66,7 @@ export class DataRollbackController extends Controller {
         for (const item of rollback.items) this.#startSwap(rollback, item);
         await this.#commitIfNeeded(recordSwaps(rollback, worldOf, clock.nowMs()));
       }
-      await this.#commitIfNeeded(nextStage(rollback, clock.nowMs()));
+      await this.#commitIfNeeded(nextStage(rollback, worldOf, clock.nowMs()));
     }
     return rollbacks.length === 0 ? undefined : CHECK_INTERVAL_MS;
   }
@@ -138,16 +138,18 @@ export class DataRollbackController extends Controller {
   async #fetch({ backupAtMs }: DataRollback, item: RollbackItem, signal?: AbortSignal): Promise<void> {
     const { state } = this.context.queue;
     const { client } = this.#input;
-    const { kind, name, source, snapshot, bytes } = item;
+    const { kind, name, source, snapshot, isOfFolder } = item;
     const [backup, node] = [clusterBackupOf(state), this.#nodeOf(item.nodeId)];
     if (backup === undefined) throw new DavitError("conflict", "the cluster is no longer backed up");
     const target = clusterTargetOf({ ...this.#input, state }, backup, node, name);
     const { run } = await client.open({ ...target, volumeId: stagingIdOf(item), ...(signal && { signal }) });
     try {
       if (kind !== "host_folder") {
+        const bytes = item.bytes ?? (await run("measureSnapshot", { snapshot }));
         await run("restoreSnapshot", {
           volume: source,
           snapshot: { id: snapshot, atMs: backupAtMs, bytes },
+          ...(isOfFolder && { isOfFolder }),
         });
         return;
       }

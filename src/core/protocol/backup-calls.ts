@@ -84,6 +84,8 @@ export type RestoreRequest = {
   readonly deletableFingerprint?: string | undefined;
   /** Set if the user's command has `--delete-previous`, so that a lack of space may advise it. */
   readonly offersDeletion?: true;
+  /** Set if the snapshot is that of a host's folder. */
+  readonly isOfFolder?: true;
 };
 
 /** `path` begins at the folder that was backed up, which itself is "/". `name` is its name in the archive. */

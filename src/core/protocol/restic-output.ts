@@ -44,7 +44,13 @@ export function parseSnapshots(output: string, parseTime: (iso: string) => numbe
 /** Like `parseSnapshots`, for a repository with several labels. */
 export function parseRepositoryListing(output: string, parseTime: (iso: string) => number): readonly ListedSnapshot[] {
   return ((parseLastJsonLine(output) ?? []) as readonly SnapshotJson[])
-    .map(({ short_id: id, time, hostname: label = "", tags = [] }) => ({ id, atMs: parseTime(time), label, tags }))
+    .flatMap((one) =>
+      snapshotsOf([one], parseTime).map((snapshot) => ({
+        ...snapshot,
+        label: one.hostname ?? "",
+        tags: one.tags ?? [],
+      })),
+    )
     .sort((a, b) => a.atMs - b.atMs);
 }
 

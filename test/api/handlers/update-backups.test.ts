@@ -155,6 +155,26 @@ describe("who may roll back data", () => {
     expect((await refusal(ci("GET /v1/stacks/{name}/data-rollback", SHOP))).code).toBe("forbidden");
   });
 
+  test("a deployer restores its own stack, and only an admin copies another one's data or a host's folder", async () => {
+    const serving = await serveShop(on("n2", "/srv/files:/files"));
+    const { clientOf, client } = serving;
+    await client("POST /v1/cluster-backup/runs", { body: {} });
+    serving.repository.work();
+    const [restore, request] = ["POST /v1/stacks/{name}/restore", { ...SHOP, body: {}, dryRun: true }] as const;
+    const { ci } = await confinedTo(serving, "shop");
+    for (const other of [await clientOf("viewer"), await clientOf("deployer", "wiki"), ci]) {
+      expect((await refusal(other(restore, request))).code).toBe("forbidden");
+      expect((await refusal(other("GET /v1/stacks/{name}/snapshots", SHOP))).code).toBe("forbidden");
+    }
+    const deployer = await clientOf("deployer");
+    expect((await deployer(restore, request)).staying).toEqual([expect.stringContaining("only an admin returns")]);
+    expect((await client(restore, request)).staying).toEqual([]);
+    const copy = { name: "staging", body: { fromStack: "shop" } };
+    expect((await refusal(deployer(restore, copy))).message).toContain(
+      "only an admin copies the data of another stack",
+    );
+  });
+
   test("only an admin returns a host's folder", async () => {
     const { put, clientOf, client } = await serveShop(on("n2", "/srv/files:/files"));
     await put();

@@ -5,21 +5,20 @@ import type * as contract from "#contract/services/data-rollbacks.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { requestDataRollback } from "#core/commands/stacks/data-rollback-request.ts";
-import { waitReasonOf } from "#core/commands/stacks/data-rollback-stages.ts";
 import { dataRollbackOf } from "#core/facts/cluster/data-rollbacks.ts";
 import { servicesOfStack } from "#core/facts/cluster/deployments.ts";
-import type { DataRollback } from "#core/model/cluster/data-rollback.ts";
 import type { State, World } from "#core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import { planOf } from "../../server/dangers.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { backupWarningsFor, troubleFor } from "../../server/update-backups.ts";
-import { toIsoTime } from "../../views/base/view-helpers.ts";
+import { dataRollbackView } from "../../views/services/data-rollback-views.ts";
 
 const BACKUP_WAIT_MS = 1_000;
 
 export function dataRollbackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
+  const worldOf = (state: State): World => ({ ...backend.world(), state });
   return {
     "GET /v1/stacks/{name}/update-backup": async ({ params: { name }, actor }) => {
       requireStackAccess(deps, actor, "stack.deploy", name);
@@ -51,7 +50,6 @@ export function dataRollbackHandlers(deps: ApiDependencies): Handlers<typeof con
           },
         );
       const isDryRun = query.dryRun === true;
-      const worldOf = (state: State): World => ({ ...backend.world(), state });
       const command = requestDataRollback({
         stack: name,
         include,
@@ -63,31 +61,12 @@ export function dataRollbackHandlers(deps: ApiDependencies): Handlers<typeof con
       const { rollback, ...plan } = isDryRun
         ? planOf(backend, command)
         : (await mutate(deps, actor, "stack.rollback_data", command, name)).result;
-      return { ...plan, rollback: viewOf(backend.world(), rollback) };
+      return { ...plan, rollback: dataRollbackView(backend.world(), rollback) };
     },
     "GET /v1/stacks/{name}/data-rollback": ({ params: { name } }) => {
       const rollback = dataRollbackOf(backend.world().state, name);
-      if (rollback !== undefined) return viewOf(backend.world(), rollback);
+      if (rollback !== undefined) return dataRollbackView(backend.world(), rollback);
       throw new DavitError("not_found", `the data of the stack '${name}' has not been rolled back`);
     },
-  };
-}
-
-function viewOf(world: World, rollback: DataRollback): contract.DataRollbackView {
-  const { stack, stage, returnsTo, backupId, backupAtMs, failure, items } = rollback;
-  return {
-    stack,
-    stage,
-    ...optionalField("message", stage === "failed" ? failure : waitReasonOf(world, rollback)),
-    returnsTo,
-    backup: backupId,
-    backupAt: toIsoTime(backupAtMs),
-    items: items.map(({ kind, name, node, keptAs, state }) => ({
-      kind,
-      name,
-      node,
-      ...optionalField("keptAs", keptAs),
-      ...(state === "given_up" && { isGivenUp: true }),
-    })),
   };
 }

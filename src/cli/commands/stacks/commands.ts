@@ -26,6 +26,7 @@ import { waitForDeletions } from "../../operations/volumes/pending-deletions.ts"
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
 import { renderTable, tableWidth } from "../../render/table.ts";
 import { printTasks } from "../../render/tasks.ts";
+import { stackRestore, stackSnapshots } from "./restore.ts";
 
 /** davit stack ls */
 const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
@@ -252,5 +253,7 @@ export const STACK_COMMANDS: Commands = {
   ps: stackPs,
   rm: stackRm,
   rollback: stackRollback,
+  snapshots: stackSnapshots,
+  restore: stackRestore,
   config: stackConfig,
 };

@@ -70,8 +70,12 @@ export const start = buildCommand<Flags, string[], CliContext>({
         ref: before.id,
       });
       printResult(this, hasExited ? `starting ${before.name}` : describeStart(before));
-      // Do not wait for a job: that would report the result of an earlier run.
-      return isJobMode(service.mode) ? undefined : service;
+      if (!isJobMode(service.mode)) return service;
+      // A migration runs again on restored data. Waiting for any other job could report the failure of an earlier run.
+      const { lastRun } = await client("GET /v1/jobs/{ref}", { ref: service.id });
+      const mayRunAgain =
+        before.stopped === true && lastRun?.cause === "deployed" && ["running", "succeeded"].includes(lastRun.state);
+      return mayRunAgain ? service : undefined;
     });
   },
 });

@@ -8,6 +8,8 @@ import type { Cluster } from "../../model/records.ts";
 /** No volume can have these names, which are the labels of the other snapshots. */
 export const INDEX_LABEL = "_index";
 export const IMAGE_LABEL = "_image";
+/** Says that the backup before an update is complete. Its tags name the snapshots, as those of an index do. */
+export const UPDATE_LABEL = "_update";
 
 const DAY_MS = 86_400_000;
 /** A run after a mistake must not displace the last one before it. */
@@ -25,7 +27,7 @@ export function tagOf(name: TagName, value: string): string {
   return `davit-${name}/${value}`;
 }
 
-function valuesOf({ tags }: ListedSnapshot, name: TagName): readonly string[] {
+export function valuesOf({ tags }: ListedSnapshot, name: TagName): readonly string[] {
   const prefix = tagOf(name, "");
   return tags.filter((tag) => tag.startsWith(prefix)).map((tag) => tag.slice(prefix.length));
 }
@@ -71,9 +73,14 @@ export function hasOtherWriter(listing: readonly ListedSnapshot[], cluster: Pick
   return !valuesOf(index, "run").some((run) => run.split("/")[1] === cluster.origin?.runId);
 }
 
-/** Returns the IDs of the snapshots that an index names. */
+/** Returns the IDs that each index names, oldest first. */
+export function snapshotsByIndex(listing: readonly ListedSnapshot[]): readonly (readonly string[])[] {
+  return indexesIn(listing).map((index) => valuesOf(index, "needs"));
+}
+
+/** Returns the IDs of the snapshots that an index names, or the mark of a backup before an update. */
 export function neededSnapshots(listing: readonly ListedSnapshot[]): ReadonlySet<string> {
-  return new Set(indexesIn(listing).flatMap((index) => valuesOf(index, "needs")));
+  return new Set(listing.flatMap((one) => valuesOf(one, "needs")));
 }
 
 /** Returns the indexes that have expired, and all other snapshots that no remaining index names, except for `others`. */

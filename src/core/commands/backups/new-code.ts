@@ -100,7 +100,7 @@ export function isSameCode(a: string, b: string): boolean {
 }
 
 /** A digest that was not known before is no change. */
-function hasOtherImage(previous: ServiceVersion | undefined, version: ServiceVersion): boolean {
+export function hasOtherImage(previous: ServiceVersion | undefined, version: ServiceVersion): boolean {
   if (previous === undefined) return true;
   const imageDigest = previous.imageDigest ?? version.imageDigest;
   const same = { ...previous, ...(imageDigest && { imageDigest }) };

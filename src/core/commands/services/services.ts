@@ -382,14 +382,18 @@ export function restartDependents(
 
 /** Replaces the service's tasks by incrementing its `forceUpdateCount` counter. */
 export function addRestart(changeSet: ChangeSet, service: Service, changeReason: string, nowMs: number): void {
-  changeSet.replace("service", service, {
+  changeSet.replace("service", service, restartedService(service, changeReason, nowMs));
+  changeSet.addEvent(standardEvent("service.restarted", service, changeReason));
+}
+
+export function restartedService(service: Service, changeReason: string, nowMs: number): Service {
+  return {
     ...withoutLastChangeFields(service),
     forceUpdateCount: service.forceUpdateCount + 1,
     isRollback: false,
     changeReason,
     updatedAtMs: nowMs,
-  });
-  changeSet.addEvent(standardEvent("service.restarted", service, changeReason));
+  };
 }
 
 /** Returns the record of a new service, without the fields that depend on its kind. */

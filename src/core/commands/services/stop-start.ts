@@ -15,10 +15,13 @@ export function stopService(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {
     const service = findServiceForUpdate(state, "stop", input);
     if (service.stopped === true) return unchanged(service);
-    const { scalingObstacle: _obstacle, ...rest } = withoutIdleReplicas(resumedIfRecovered(state, service));
-    const next: Unindexed<"service"> = { ...rest, stopped: true, updatedAtMs: nowMs };
-    return replaceService(service, next, "service.stopped");
+    return replaceService(service, stoppedService(state, service, nowMs), "service.stopped");
   };
+}
+
+export function stoppedService(state: State, service: Service, nowMs: number): Unindexed<"service"> {
+  const { scalingObstacle: _obstacle, ...rest } = withoutIdleReplicas(resumedIfRecovered(state, service));
+  return { ...rest, stopped: true, updatedAtMs: nowMs };
 }
 
 /**

@@ -27,7 +27,7 @@ export type ChosenBackup = PlacedBackup & {
 };
 
 export function refusal(stack: string, reason: string, hint?: string): DavitError {
-  const otherWays = `\`davit stack rollback ${stack}\` returns only the code, and \`davit volume snapshots VOLUME\` lists the backups that \`davit volume restore\` can take`;
+  const otherWays = `\`davit stack rollback ${stack}\` returns only the code, and \`davit stack snapshots ${stack}\` lists the backups that \`davit stack restore\` can take`;
   return new DavitError("conflict", `cannot roll back the data of ${stack}: ${reason}`, { hint: hint ?? otherWays });
 }
 
@@ -35,13 +35,19 @@ export function refusal(stack: string, reason: string, hint?: string): DavitErro
 export function findSameRollback(state: State, history: History, wish: BackupWish): DataRollback | undefined {
   const earlier = dataRollbackOf(state, wish.stack);
   if (earlier === undefined) return undefined;
-  const isSame = !asksForMore(history, wish, earlier);
-  if (isUnfinished(earlier) && !isSame) throw rollingBackError(wish.stack, "cannot begin another rollback");
+  const isSame = earlier.restore === undefined && !asksForMore(history, wish, earlier);
+  if (!isSame) checkMayFollow(earlier, "cannot begin another rollback");
   const stands =
     earlier.deployment === history.at(-1)?.number &&
     backupToReturnTo(history) === undefined &&
     hasReturnedData(state, earlier);
   return isSame && (isUnfinished(earlier) || stands) ? earlier : undefined;
+}
+
+/** A restore whose migration fails never ends by itself, and its data is complete, so another one may take its place. */
+export function checkMayFollow(earlier: DataRollback, prefix: string): void {
+  const isReplaceable = earlier.restore !== undefined && earlier.stage === "starting";
+  if (isUnfinished(earlier) && !isReplaceable) throw rollingBackError(earlier, prefix);
 }
 
 function asksForMore(history: History, { include, snapshot }: BackupWish, earlier: DataRollback): boolean {

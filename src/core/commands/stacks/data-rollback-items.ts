@@ -3,7 +3,6 @@
 import { type ClusterData, clusterDataOf, isSameData, lastingServices } from "../../backups/cluster/data.ts";
 import { LEFT_OUT } from "../../backups/cluster/left-out.ts";
 import type { NodeId } from "../../base/ids.ts";
-import { quoteWord } from "../../base/shell-word.ts";
 import { describeItem } from "../../facts/cluster/rebuild.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { dataNodesOf, pinOf } from "../../facts/volumes/copies.ts";
@@ -11,10 +10,12 @@ import { hostFoldersOf, isWithin, nodeOfPin } from "../../facts/volumes/host-fol
 import { imageVolumePinsOf } from "../../facts/volumes/image-volumes.ts";
 import { isConfiguration } from "../../facts/volumes/sent-files.ts";
 import { servicesMounting } from "../../facts/volumes/volume-users.ts";
-import type { ClusterBackup, SavedData, StackEntry } from "../../model/cluster/cluster-backup.ts";
+import type { ClusterBackup, DataName } from "../../model/cluster/cluster-backup.ts";
 import type { RollbackItem } from "../../model/cluster/data-rollback.ts";
 import type { Service } from "../../model/records.ts";
 import { type State, volumeByName } from "../../model/world.ts";
+
+export const SINGLE_FILE = "it is a single file of its host";
 
 export type ChosenData = {
   readonly items: readonly Omit<RollbackItem, "id" | "state">[];
@@ -24,13 +25,12 @@ export type ChosenData = {
   readonly warnings: readonly string[];
 };
 
-type Choice = {
-  readonly stack: string;
-  readonly entry: StackEntry;
-  readonly setting: ClusterBackup;
-  /** The paths of the host folders that may go back. */
-  readonly include: readonly string[];
-};
+/** A snapshot, under the name of the data that is to get it. */
+export type WantedData = DataName &
+  Pick<RollbackItem, "snapshot" | "bytes" | "isOfFolder"> & {
+    /** Why the request does not let it go back. */
+    readonly refusal?: string | undefined;
+  };
 
 type Place = Pick<RollbackItem, "source" | "volumeId"> & {
   readonly nodeId: NodeId | undefined;
@@ -38,33 +38,41 @@ type Place = Pick<RollbackItem, "source" | "volumeId"> & {
 };
 
 /** In `state`, the services have the versions to which they return. */
-export function chooseData(state: State, choice: Choice): ChosenData {
-  const { stack, entry, setting } = choice;
-  const [items, staying, warnings]: [ChosenData["items"][number][], string[], string[]] = [[], [], []];
-  const saved = entry.data.filter(({ snapshot }) => snapshot !== undefined);
-  for (const one of saved) {
+export function chooseData(
+  state: State,
+  stack: string,
+  wanted: readonly WantedData[],
+  setting: ClusterBackup,
+): ChosenData {
+  const [placed, others] = [placeData(state, stack, wanted), dataWithoutSnapshot(state, stack, wanted, setting)];
+  return { ...others, items: placed.items, staying: [...placed.staying, ...others.staying] };
+}
+
+export function placeData(state: State, stack: string, wanted: readonly WantedData[]): Omit<ChosenData, "warnings"> {
+  const [items, staying]: [ChosenData["items"][number][], string[]] = [[], []];
+  for (const { refusal, ...one } of wanted) {
     const place = placeOf(state, stack, one);
     if (place === undefined) continue;
-    const { kind, name, snapshot = "", bytes } = one;
-    const { nodeId, source, volumeId } = place;
-    const reason = reasonToStay(one, place, choice);
+    const { nodeId, source, volumeId, users } = place;
+    const other = users.find((service) => service.stack !== stack);
+    const reason = other === undefined ? refusal : `${other.stack ?? other.name} uses it too`;
     const node = state.node.get(nodeId ?? "");
     if (reason !== undefined || node === undefined)
       staying.push(`${describeItem(one)}: ${reason ?? "its node was removed"}`);
-    else
-      items.push({
-        kind,
-        name,
-        node: node.name,
-        nodeId: node.id,
-        source,
-        snapshot,
-        bytes,
-        ...(volumeId && { volumeId }),
-      });
+    else items.push({ ...one, node: node.name, nodeId: node.id, source, ...(volumeId && { volumeId }) });
   }
+  return { items, staying };
+}
+
+function dataWithoutSnapshot(
+  state: State,
+  stack: string,
+  wanted: readonly WantedData[],
+  setting: ClusterBackup,
+): Omit<ChosenData, "items"> {
+  const [staying, warnings]: [string[], string[]] = [[], []];
   for (const data of clusterDataOf(state, setting)) {
-    if (!isWrittenBy(state, stack, data) || saved.some((one) => isSameData(one, data))) continue;
+    if (!isWrittenBy(state, stack, data) || wanted.some((one) => isSameData(one, data))) continue;
     const { leftOut } = data;
     const name = data.node === "" ? data.name : describeItem(data);
     if (leftOut === undefined)
@@ -73,11 +81,11 @@ export function chooseData(state: State, choice: Choice): ChosenData {
       staying.push(`${name}: it has no backup, because ${LEFT_OUT[leftOut].reason}`);
     else if (leftOut !== "logs") warnings.push(`${name} stays as it is: ${LEFT_OUT[leftOut].reason}`);
   }
-  return { items, staying, warnings };
+  return { staying, warnings };
 }
 
 /** Returns undefined if the data is gone, or is configuration, which each version brings along. */
-function placeOf(state: State, stack: string, { kind, name, node }: SavedData): Place | undefined {
+function placeOf(state: State, stack: string, { kind, name, node }: DataName): Place | undefined {
   if (kind === "volume") {
     const volume = volumeByName(state, name);
     if (volume === undefined || isConfiguration(state, volume)) return undefined;
@@ -107,17 +115,7 @@ function usersOfFolder(state: State, folder: string, nodeId: NodeId | undefined)
   );
 }
 
-function reasonToStay(saved: SavedData, { users }: Place, { stack, include }: Choice): string | undefined {
-  const other = users.find((service) => service.stack !== stack);
-  if (other !== undefined) return `${other.stack ?? other.name} uses it too`;
-  if (saved.isFile === true) return "it is a single file of its host";
-  if (saved.consistency === "live") return "its backup is a live one, in which a database may be damaged";
-  if (saved.kind === "host_folder" && !include.includes(saved.name))
-    return `it is a folder of the host, which only an admin returns, with --include ${quoteWord(saved.name)}`;
-  return undefined;
-}
-
-function isWrittenBy(state: State, stack: string, { services, volume, leftOut }: ClusterData): boolean {
+export function isWrittenBy(state: State, stack: string, { services, volume, leftOut }: ClusterData): boolean {
   if (leftOut === "read_only" || (volume !== undefined && isConfiguration(state, volume))) return false;
   const isReadOnly = (service: Service): boolean =>
     volume !== undefined &&

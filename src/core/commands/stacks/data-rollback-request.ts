@@ -5,16 +5,17 @@ import { type Danger, DavitError } from "../../base/errors.ts";
 import { formatUtcMinute } from "../../base/format-time.ts";
 import { asId } from "../../base/ids.ts";
 import { optionalField } from "../../base/optional-field.ts";
+import { quoteWord } from "../../base/shell-word.ts";
 import { currentHistoryOf } from "../../facts/stacks/deployment-history.ts";
 import { plainPath } from "../../facts/volumes/local-data.ts";
-import type { StackEntry } from "../../model/cluster/cluster-backup.ts";
+import type { SavedData, StackEntry } from "../../model/cluster/cluster-backup.ts";
 import type { DataRollback } from "../../model/cluster/data-rollback.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import type { State, World } from "../../model/world.ts";
-import { type Command, eventOf, outcomeOf, unchanged } from "../base/command.ts";
+import { type Command, type CommandContext, eventOf, outcomeOf, unchanged } from "../base/command.ts";
 import { REPLACED_ID_CHARS } from "../volumes/replaced-data.ts";
 import { type BackupWish, chooseBackup, findSameRollback, refusal } from "./data-rollback-backup.ts";
-import { chooseData, type ChosenData } from "./data-rollback-items.ts";
+import { chooseData, type ChosenData, SINGLE_FILE, type WantedData } from "./data-rollback-items.ts";
 import { findObstacle, putRollback } from "./data-rollback-stages.ts";
 import type { DeployResult } from "./deploy-stack.ts";
 import { returnWithData } from "./rollback-stack.ts";
@@ -48,24 +49,11 @@ export function requestDataRollback(request: DataRollbackRequest): Command<DataR
     if ((request.backupId ?? backupId) !== backupId)
       throw refusal(stack, "it was updated since the plan was made", "run the command again");
     const code = returnWithData(state, context, deployment);
-    const choice = { stack, entry, setting, include: checkedFolders(request, entry) };
-    const data = chooseData(stateAfter(state, code.changes), choice);
+    const wanted = wantedDataOf(entry, checkedFolders(request, entry));
+    const data = chooseData(stateAfter(state, code.changes), stack, wanted, setting);
     if (data.items.length === 0) throw refusal(stack, ["none of it would go back", ...data.staying].join("; "));
-    const id = context.newId();
-    const itemId = (): string => `${id.slice(0, REPLACED_ID_CHARS)}${context.newId().slice(REPLACED_ID_CHARS)}`;
-    const rollback: DataRollback = {
-      id,
-      stack,
-      stage: "preparing",
-      stageSinceMs: context.nowMs,
-      backupId,
-      backupAtMs: entry.atMs,
-      returnsTo: deployment.number,
-      deployment: newest.number,
-      ...optionalField("createdBy", context.actor),
-      ...optionalField("person", context.person),
-      items: data.items.map((item) => ({ ...item, id: asId<"volumeTransfer">(itemId()), state: "pending" })),
-    };
+    const goal = { stack, backupId, backupAtMs: entry.atMs, returnsTo: deployment.number, deployment: newest.number };
+    const rollback = newRollback(goal, data, context);
     const obstacle = findObstacle(worldOf(state), rollback);
     if (obstacle !== undefined)
       throw refusal(stack, obstacle.reason, "nothing was changed. See `davit status`, and then try again");
@@ -78,6 +66,39 @@ export function requestDataRollback(request: DataRollbackRequest): Command<DataR
     );
     return { ...outcome, dangers: stayingDangers(request, data) };
   };
+}
+
+export function newRollback(
+  goal: Pick<DataRollback, "stack" | "backupId" | "backupAtMs" | "returnsTo" | "deployment" | "restore">,
+  { items }: ChosenData,
+  { newId, nowMs, actor, person }: CommandContext,
+): DataRollback {
+  const id = newId();
+  const itemId = (): string => `${id.slice(0, REPLACED_ID_CHARS)}${newId().slice(REPLACED_ID_CHARS)}`;
+  return {
+    id,
+    ...goal,
+    stage: "preparing",
+    stageSinceMs: nowMs,
+    ...optionalField("createdBy", actor),
+    ...optionalField("person", person),
+    items: items.map((item) => ({ ...item, id: asId<"volumeTransfer">(itemId()), state: "pending" })),
+  };
+}
+
+function wantedDataOf({ data }: StackEntry, include: readonly string[]): readonly WantedData[] {
+  return data.flatMap((saved) => {
+    const { kind, name, node, snapshot, bytes } = saved;
+    return snapshot === undefined ? [] : { kind, name, node, snapshot, bytes, refusal: reasonToStay(saved, include) };
+  });
+}
+
+function reasonToStay(saved: SavedData, include: readonly string[]): string | undefined {
+  if (saved.isFile === true) return SINGLE_FILE;
+  if (saved.consistency === "live") return "its backup is a live one, in which a database may be damaged";
+  if (saved.kind === "host_folder" && !include.includes(saved.name))
+    return `it is a folder of the host, which only an admin returns, with --include ${quoteWord(saved.name)}`;
+  return undefined;
 }
 
 function checkedFolders({ stack, include }: DataRollbackRequest, { data }: StackEntry): readonly string[] {
@@ -93,7 +114,10 @@ function checkedFolders({ stack, include }: DataRollbackRequest, { data }: Stack
   );
 }
 
-function stayingDangers({ stack, allowsStaying }: DataRollbackRequest, { staying }: ChosenData): readonly Danger[] {
+export function stayingDangers(
+  { stack, allowsStaying }: Pick<DataRollbackRequest, "stack" | "allowsStaying">,
+  { staying }: ChosenData,
+): readonly Danger[] {
   if (staying.length === 0 || allowsStaying) return [];
   const message = `some data of ${stack} would keep its newer writes: ${staying.join("; ")}`;
   const hint = "to go on without that data, run the command in a terminal, without --yes";

@@ -12,6 +12,7 @@ import { isStoredAsLost } from "../../facts/nodes/nodes.ts";
 import { MAX_ROLLBACK_WAIT_MS } from "../../facts/services/dependencies.ts";
 import { hasReleasedResources, isCompleted, taskName } from "../../facts/services/tasks.ts";
 import { currentHistoryOf, historyChanges } from "../../facts/stacks/deployment-history.ts";
+import { pendingMigrationsOf } from "../../facts/stacks/restore-migrations.ts";
 import { volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
 import { dataNodesOf, pinOf } from "../../facts/volumes/copies.ts";
 import { transferOf } from "../../facts/volumes/volume-transfers.ts";
@@ -32,6 +33,7 @@ import {
   unchanged,
   type Update,
 } from "../base/command.ts";
+import { changeCodeForRestore, halfUpdatedService } from "./restore-code.ts";
 import { returnWithData } from "./rollback-stack.ts";
 
 /** Also drops the records of stacks that are gone. */
@@ -70,9 +72,18 @@ export function remainingTasks(state: State, { stack, removedServiceIds = [] }: 
 /** Returns why the stack must not be stopped now. */
 export function findObstacle(world: World, rollback: DataRollback): Obstacle | undefined {
   const { state } = world;
-  const { stack, deployment, items } = rollback;
-  if (currentHistoryOf(state, stack).at(-1)?.number !== deployment || backupOf(state, rollback) === undefined)
+  const { stack, deployment, items, restore } = rollback;
+  if (
+    currentHistoryOf(state, stack).at(-1)?.number !== deployment ||
+    (restore ?? backupOf(state, rollback)) === undefined
+  )
     return { kind: "fail", reason: `${stack} was changed meanwhile` };
+  const mixed = restore && halfUpdatedService(state, stack);
+  if (mixed !== undefined)
+    return {
+      kind: "fail",
+      reason: `the update of ${mixed.name} has not ended: wait for it, or run \`davit stack rollback ${stack}\``,
+    };
   const taskNodes = remainingTasks(state, rollback).flatMap(({ nodeId }) => state.node.get(nodeId ?? "") ?? []);
   const obstacles = [
     ...items.flatMap((item) => itemObstacle(world, item) ?? []),
@@ -129,7 +140,7 @@ function inStage(rollback: DataRollback, stage: DataRollback["stage"], nowMs: nu
 export function failRollback(seen: DataRollback, failure: string, nowMs: number): Update {
   return updateRollback(seen, (rollback, state) => {
     const { stack } = rollback;
-    const message = `the data of ${stack} was not rolled back, and nothing was changed: ${failure}`;
+    const message = `the data of ${stack} was not ${rollback.restore === undefined ? "rolled back" : "restored"}, and nothing was changed: ${failure}`;
     return outcomeOf(undefined, putRollback(state, { ...inStage(rollback, "failed", nowMs), failure }), [
       eventOf("stack.data_rollback_failed", { id: stack, name: stack }, message),
     ]);
@@ -141,8 +152,16 @@ export function beginStop(seen: DataRollback, worldOf: (state: State) => World, 
   return updateRollback(seen, (rollback, state) => {
     const { stack, createdBy, person, items } = rollback;
     const [obstacle, backup] = [findObstacle(worldOf(state), rollback), backupOf(state, rollback)];
-    if (obstacle !== undefined || backup === undefined)
-      throw new DavitError(obstacle?.kind === "wait" ? "unavailable" : "conflict", obstacle?.reason ?? "");
+    if (obstacle !== undefined)
+      throw new DavitError(obstacle.kind === "wait" ? "unavailable" : "conflict", obstacle.reason);
+    const stopping: DataRollback = {
+      ...inStage(rollback, "stopping", context.nowMs),
+      items: items.map((item) => ({ ...item, state: "staged" })),
+    };
+    if (backup === undefined) {
+      const code = changeCodeForRestore(state, context.nowMs, rollback);
+      return { ...code, changes: [...code.changes, ...putRollback(state, stopping)] };
+    }
     const code = returnWithData(state, { ...context, ...optionalField("actor", createdBy), person }, backup.deployment);
     const after = stateAfter(state, code.changes);
     const stored = deploymentsOf(after, stack);
@@ -152,9 +171,8 @@ export function beginStop(seen: DataRollback, worldOf: (state: State) => World, 
         : { ...one, backups: one.backups.map((each) => ({ ...each, isUndone: true as const })) },
     );
     const next: DataRollback = {
-      ...inStage(rollback, "stopping", context.nowMs),
+      ...stopping,
       deployment: stored.at(-1)?.number ?? 0,
-      items: items.map((item) => ({ ...item, state: "staged" })),
       removedServiceIds: servicesOfStack(state, stack).flatMap(({ id }) => (after.service.has(id) ? [] : id)),
     };
     const changes = [...code.changes, ...historyChanges(stored, history), ...putRollback(after, next)];
@@ -163,7 +181,7 @@ export function beginStop(seen: DataRollback, worldOf: (state: State) => World, 
 }
 
 /** Returns the update that ends the present stage, if its work is done. `preparing` ends with `beginStop`. */
-export function nextStage(seen: DataRollback, nowMs: number): Update {
+export function nextStage(seen: DataRollback, worldOf: (state: State) => World, nowMs: number): Update {
   return updateRollback(seen, (rollback, state) => {
     const { stack, stage, items, backupAtMs } = rollback;
     const moveTo = (next: DataRollback["stage"]): readonly Change[] =>
@@ -171,6 +189,7 @@ export function nextStage(seen: DataRollback, nowMs: number): Update {
     if (stage === "stopping")
       return remainingTasks(state, rollback).length === 0 ? outcomeOf(undefined, moveTo("swapping")) : undefined;
     if (stage === "starting") {
+      if (pendingMigrationsOf(worldOf(state), rollback).length > 0) return undefined;
       // The clock may have been set back.
       const isOver = Math.abs(nowMs - rollback.stageSinceMs) >= MAX_ROLLBACK_WAIT_MS;
       return isOver || haveAllStarted(state, stack) ? outcomeOf(undefined, moveTo("done")) : undefined;
@@ -180,7 +199,9 @@ export function nextStage(seen: DataRollback, nowMs: number): Update {
     // A node that was lost during the stop may be back with the newer code.
     if (remainingTasks(state, rollback).length > 0) return undefined;
     const kept = items.flatMap(({ keptAs }) => keptAs ?? []);
-    const message = `the data of ${stack} is back at ${formatUtcMinute(backupAtMs)}${kept.length === 0 ? "" : `; the newer data is kept as ${kept.join(", ")}`}`;
+    const from = rollback.restore?.from ?? stack;
+    const result = from === stack ? "is back at" : `is a copy of ${from} from`;
+    const message = `the data of ${stack} ${result} ${formatUtcMinute(backupAtMs)}${kept.length === 0 ? "" : `; the newer data is kept as ${kept.join(", ")}`}`;
     return outcomeOf(undefined, moveTo("starting"), [
       eventOf("stack.data_rolled_back", { id: stack, name: stack }, message),
     ]);
@@ -208,6 +229,8 @@ export function waitReasonOf(world: World, rollback: DataRollback): string | und
   if (stage === "preparing") return findObstacle(world, rollback)?.reason ?? failure;
   const [task] = forbidsTasks(rollback) ? remainingTasks(state, rollback) : [];
   if (task !== undefined) return `${taskName(task, state)} has not stopped yet`;
+  const [migration] = stage === "starting" ? pendingMigrationsOf(world, rollback) : [];
+  if (migration !== undefined) return `the migration ${migration.name} has not completed`;
   if (stage !== "swapping") return undefined;
   const open = items.filter((item) => item.state === "pending" || item.state === "staged");
   const away = open.find(({ nodeId }) => presence.get(nodeId) !== "ready");

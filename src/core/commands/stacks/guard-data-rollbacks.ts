@@ -9,8 +9,10 @@ import type { Command } from "../base/command.ts";
 export function guardDataRollbacks<Result>(command: Command<Result>): Command<Result> {
   return (state, context) => {
     const outcome = command(state, context);
-    const stack = stacksWithNewVersions(state, outcome.changes).find((one) => forbidsTasks(dataRollbackOf(state, one)));
-    if (stack !== undefined) throw rollingBackError(stack, `cannot change ${stack}`);
+    const rollback = stacksWithNewVersions(state, outcome.changes)
+      .map((one) => dataRollbackOf(state, one))
+      .find(forbidsTasks);
+    if (rollback !== undefined) throw rollingBackError(rollback, `cannot change ${rollback.stack}`);
     return outcome;
   };
 }
@@ -20,8 +22,9 @@ export function guardDataRollbacks<Result>(command: Command<Result>): Command<Re
  * be undone, so it throws `conflict`.
  */
 export function checkCancelsDataRollback(state: State, stack: string, changes: readonly Change[]): void {
-  if (dataRollbackOf(state, stack)?.stage === "preparing" && stacksWithNewVersions(state, changes).length === 0)
-    throw rollingBackError(stack, `cannot deploy ${stack}`);
+  const rollback = dataRollbackOf(state, stack);
+  if (rollback?.stage === "preparing" && stacksWithNewVersions(state, changes).length === 0)
+    throw rollingBackError(rollback, `cannot deploy ${stack}`);
 }
 
 function stacksWithNewVersions(state: State, changes: readonly Change[]): readonly string[] {

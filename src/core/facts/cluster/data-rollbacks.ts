@@ -39,11 +39,28 @@ export function checkNoDataRollback(state: State, { id }: Volume, nodeId: NodeId
       (one.stage === "preparing" || forbidsTasks(one)) &&
       one.items.some((item) => item.volumeId === id && item.nodeId === nodeId),
   );
-  if (rollback !== undefined) throw rollingBackError(rollback.stack, prefix);
+  if (rollback !== undefined) throw rollingBackError(rollback, prefix);
 }
 
-export function rollingBackError(stack: string, prefix: string): DavitError {
-  return new DavitError("conflict", `${prefix}: ${stack} is being rolled back with its data`, {
-    hint: `wait for that: \`davit stack rollback ${stack} --data\``,
+export function rollingBackError(rollback: DataRollback, prefix: string): DavitError {
+  const action = rollback.restore === undefined ? "rolled back with its data" : "restored from a backup";
+  return new DavitError("conflict", `${prefix}: ${rollback.stack} is being ${action}`, {
+    hint: `wait for that: ${followCommandOf(rollback)}`,
   });
+}
+
+/** Returns the command that has begun it, which waits for it when it is run again. */
+export function followCommandOf({
+  stack,
+  restore,
+  backupId,
+}: Pick<DataRollback, "stack" | "backupId"> & { readonly restore?: { readonly from: string } | undefined }): string {
+  if (restore === undefined) return `\`davit stack rollback ${stack} --data\``;
+  return restoreCommandOf(stack, restore.from, backupId);
+}
+
+export function restoreCommandOf(stack: string, from: string, snapshot: string): string {
+  return from === stack
+    ? `\`davit stack restore ${stack} --snapshot ${snapshot}\``
+    : `\`davit stack restore ${stack} --from-stack ${from} --snapshot ${snapshot}\``;
 }

@@ -109,6 +109,13 @@ export function unmetAfterRestore(world: World, dependsOn: readonly Dependency[]
   return undefined;
 }
 
+export function isYetToComplete(world: World, target: Service): boolean {
+  const condition = "service_completed_successfully";
+  return (
+    checkDependency(world, target, { service: target.name, condition, required: true, restart: false }) !== undefined
+  );
+}
+
 /** A task that has started may be about to crash, and the old version of the service that waits still works. */
 function unprovenChangeOf(world: World, blocker: Service): UnmetDependency | undefined {
   const { state } = world;

@@ -29,7 +29,7 @@ export function hasNewerVolumeAgain(state: State, { items }: DataRollback): bool
  */
 export function mayHaveNewerDataAgain(state: State, stack: string): boolean {
   const rollback = dataRollbackOf(state, stack);
-  if (rollback === undefined) return false;
+  if (rollback === undefined || rollback.restore !== undefined) return false;
   const isStopped = servicesOfStack(state, stack).some(({ stopped }) => stopped === true);
   return (
     hasNewerVolumeAgain(state, rollback) || (isStopped && rollback.items.some(({ volumeId }) => volumeId === undefined))

@@ -3,7 +3,7 @@
 
 import type { ServiceId } from "../../base/ids.ts";
 import type { JobSchedule } from "../services/job.ts";
-import type { BackupSoundness, NextScheduledRun } from "../volumes/volume-backup.ts";
+import type { BackupSoundness, NextScheduledRun, Snapshot } from "../volumes/volume-backup.ts";
 
 /** The restic repository inside the place that the user has named. No volume can have this name. */
 export const CLUSTER_FOLDER = "_cluster";
@@ -94,6 +94,8 @@ export type ClusterBackup = RepositorySettings & {
     readonly entry: StackEntry;
   }[];
   readonly images: readonly SavedImage[];
+  /** The new names that each rebuild has given to nodes, oldest first. Earlier snapshots have the old ones. */
+  readonly renamedNodes?: readonly { readonly atMs: number; readonly names: readonly (readonly [string, string])[] }[];
 };
 
 /**
@@ -103,12 +105,7 @@ export type ClusterBackup = RepositorySettings & {
 export type ClusterOrigin = { readonly id: string; readonly runId: string };
 
 /** A snapshot of the cluster's repository. `label` is what restic calls its host. */
-export type ListedSnapshot = {
-  readonly id: string;
-  readonly atMs: number;
-  readonly label: string;
-  readonly tags: readonly string[];
-};
+export type ListedSnapshot = Snapshot & { readonly label: string; readonly tags: readonly string[] };
 
 /** What a node finds at the place of some data. */
 export type DataFacts =

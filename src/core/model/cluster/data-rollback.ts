@@ -1,5 +1,5 @@
-// Defines the record of a rollback that returns a stack's data too. It is stored, so a restarted coordinator finishes
-// it. Data only.
+// Defines the record of a rollback that returns a stack's data too, or only the data: a restore. It is stored, so a
+// restarted coordinator finishes it. Data only.
 
 import type { Id, NodeId, ServiceId, VolumeId } from "../../base/ids.ts";
 import type { DataName } from "./cluster-backup.ts";
@@ -20,7 +20,10 @@ export type RollbackItem = DataName & {
   /** For a named volume. */
   readonly volumeId?: VolumeId;
   readonly snapshot: string;
-  readonly bytes: number;
+  /** Absent if the repository does not say. */
+  readonly bytes?: number;
+  /** Set if the snapshot is that of a host's folder, and goes to a volume. */
+  readonly isOfFolder?: true;
   /** `staged`: the backup is beside the data. `given_up`: a user has removed the data or its node, or chosen other data. */
   readonly state: "pending" | "staged" | "swapped" | "given_up";
   /** The volume or the path that has the newer data. */
@@ -33,7 +36,9 @@ export type DataRollback = {
   readonly stack: string;
   readonly stage: DataRollbackStage;
   readonly stageSinceMs: number;
-  /** The ID of the `UpdateBackup`, the time of its data, and the number of the deployment that wrote it. */
+  /** Set if the code stays. `from` is the stack that has written the backup, and `migrations` run again on it. */
+  readonly restore?: { readonly from: string; readonly migrations: readonly ServiceId[] };
+  /** The ID of the `UpdateBackup` or the `StackSnapshot`, the time of its data, and the deployment that runs on it. */
   readonly backupId: string;
   readonly backupAtMs: number;
   readonly returnsTo: number;

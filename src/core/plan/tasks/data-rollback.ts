@@ -4,7 +4,7 @@
 import type { ServiceSnapshot } from "../view/service-snapshot.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 
-export const DATA_ROLLBACK_REASON = "its stack is rolled back with its data";
+export const DATA_ROLLBACK_REASON = "its stack gets the data of a backup";
 
 /** A task that has completed stays, or it would run again. */
 export function stopForDataRollback(builder: PlanBuilder, snapshot: ServiceSnapshot): void {

@@ -39,6 +39,7 @@ import {
 } from "../../facts/services/tasks.ts";
 import { migrationWarnings } from "../../facts/stacks/completed-migrations.ts";
 import { type RemovedNeed, removedNeedOf } from "../../facts/stacks/removed-needs.ts";
+import { pendingMigrationsOf } from "../../facts/stacks/restore-migrations.ts";
 import { callsChangingService, type StartingService, startingServices } from "../../facts/stacks/same-deployment.ts";
 import { type ServiceUse, serviceUses } from "../../facts/stacks/service-uses.ts";
 import { folderPinsOf } from "../../facts/volumes/host-folders.ts";
@@ -438,9 +439,13 @@ export class ClusterView {
   waitsForDataRollback({ service, version, tasks }: ServiceSnapshot): boolean {
     const rollback = dataRollbackOf(this.#world.state, service.stack);
     if (rollback?.stage !== "starting") return forbidsTasks(rollback);
-    if (tasks.some(({ isActive }) => isActive)) return false;
+    if (tasks.some(({ isActive, isCompleted }) => isActive && !isCompleted)) return false;
     this.#hasReadClusterState = true;
-    return unmetAfterRestore(this.#world, version.spec.dependsOn ?? []) !== undefined;
+    const needed = (version.spec.dependsOn ?? []).flatMap(({ service: name, required }) => (required ? name : []));
+    return (
+      pendingMigrationsOf(this.#world, rollback).some(({ name }) => needed.includes(name)) ||
+      unmetAfterRestore(this.#world, version.spec.dependsOn ?? []) !== undefined
+    );
   }
 
   /** How other services use the one with this name. */

@@ -38,7 +38,7 @@ export function successorOf(state: State, { oldNodes }: Rebuild, name: string | 
 
 /** A repeat tries all that has failed again, and can end a rehearsal. */
 export function startRebuild({ successors, areOldHostsOff, ...settings }: RebuildStart): Command<Rebuild> {
-  return (state) => {
+  return (state, { nowMs }) => {
     const before = requireRebuild(state);
     const changeSet = new ChangeSet();
     const oldNodes = before.oldNodes.map((old) => ({
@@ -60,7 +60,7 @@ export function startRebuild({ successors, areOldHostsOff, ...settings }: Rebuil
       oldNodes,
       items,
     };
-    const cluster = before.hasNodes === true ? clusterOf(state) : takePlaces(state, changeSet, rebuild);
+    const cluster = before.hasNodes === true ? clusterOf(state) : takePlaces(state, changeSet, rebuild, nowMs);
     changeSet.addChange(
       putCluster({ ...cluster, ...(cluster.backup && { backup: { ...cluster.backup, ...settings } }), rebuild }),
     );
@@ -90,7 +90,7 @@ function setStopped(
 }
 
 /** Gives the new nodes the labels and roles of the old ones, and ties the services of host data to them. */
-function takePlaces(state: State, changeSet: ChangeSet, rebuild: Rebuild): Cluster {
+function takePlaces(state: State, changeSet: ChangeSet, rebuild: Rebuild, nowMs: number): Cluster {
   const managerIds = new Set(
     rebuild.oldNodes.flatMap(({ isManager, successorId }) => (isManager && successorId) || []),
   );
@@ -122,7 +122,8 @@ function takePlaces(state: State, changeSet: ChangeSet, rebuild: Rebuild): Clust
     ...replaceList(state, "knownFolder", []),
   ]);
   const { backup, ...cluster } = clusterOf(state);
-  const renamed = backup && withNodeNames(backup, (name) => successorByName(name)?.name ?? name);
+  const names = rebuild.oldNodes.map(({ name }) => [name, successorByName(name)?.name ?? name] as const);
+  const renamed = backup && withNodeNames(backup, new Map(names), nowMs);
   return { ...cluster, ...(renamed && { backup: renamed }) };
 }
 
@@ -139,14 +140,14 @@ function withRole(node: Node, managerIds: ReadonlySet<NodeId>): Node {
 }
 
 /** The entries stay valid for the next rebuild. The data gets a new generation when it is restored. */
-function withNodeNames(backup: ClusterBackup, nameOf: (name: string) => string): ClusterBackup {
-  const rename = <Data extends DataName>(data: Data): Data => ({ ...data, node: nameOf(data.node) });
+function withNodeNames(backup: ClusterBackup, names: ReadonlyMap<string, string>, atMs: number): ClusterBackup {
+  const rename = <Data extends DataName>(data: Data): Data => ({ ...data, node: names.get(data.node) ?? data.node });
   const stacks = backup.stacks.map(({ entry, ...rest }) => {
     if (entry === undefined) return rest;
     const data = entry.data.map(({ generation: _generation, ...saved }) => rename(saved));
     return { ...rest, entry: { ...entry, data, largeFolders: (entry.largeFolders ?? []).map(rename) } };
   });
-  return { ...backup, stacks };
+  return { ...backup, stacks, renamedNodes: [...(backup.renamedNodes ?? []), { atMs, names: [...names] }] };
 }
 
 export function itemKey({ source, node = "" }: RebuildItem): string {

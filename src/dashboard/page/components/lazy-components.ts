@@ -7,3 +7,4 @@ export const VersionDiff = lazy("the differences", async () => (await import("./
 export const Graphs = lazy("the graphs", async () => (await import("./graphs.tsx")).Graphs);
 export const Logs = lazy("the logs", async () => (await import("./logs.tsx")).Logs);
 export const Shell = lazy("the terminal", async () => (await import("./shell.tsx")).Shell);
+export const StackBackups = lazy("the backups", async () => (await import("./stack-backups.tsx")).StackBackups);

@@ -21,9 +21,10 @@ import {
   Tabs,
 } from "../components/components.tsx";
 import { Deployments } from "../components/deployments.tsx";
+import { StackBackups } from "../components/lazy-components.ts";
 import { RouteLinks, servicesKey, useRoutes } from "../components/routes.tsx";
 import { Table } from "../components/table.tsx";
-import { useQuery } from "../data/live.ts";
+import { mayChange, useQuery } from "../data/live.ts";
 import { ServiceGrid } from "./overview.tsx";
 
 const MAX_ROUTES_IN_TABLE = 3;
@@ -97,6 +98,9 @@ function StackPage({ cluster, name, tab }: PageProps): VNode {
   const volumes = sortedByName(cluster.volumes.values())
     .filter(({ stack, replicas, replaced }) => stack === name && replicas === undefined && replaced === undefined)
     .map((volume) => volume.name);
+  // Listing backups makes a node work, which viewers may not ask for.
+  const tabs = ["Services", "Deployments", ...(backup !== undefined && mayChange({ stack: name }) ? ["Backups"] : [])];
+  const shown = tabs.map((one) => one.toLowerCase()).find((one) => one === tab) ?? "services";
   return (
     <>
       <Heading title={name} status={stackStatus(cluster, services)} />
@@ -111,10 +115,10 @@ function StackPage({ cluster, name, tab }: PageProps): VNode {
         }}
       />
       <BackupDetails backup={backup} />
-      <Tabs path={["stacks", name]} tabs={["Services", "Deployments"]} tab={tab === "deployments" ? tab : "services"} />
-      {tab === "deployments" ? (
-        <Deployments stack={name} services={services} />
-      ) : (
+      <Tabs path={["stacks", name]} tabs={tabs} tab={shown} />
+      {shown === "deployments" && <Deployments stack={name} services={services} />}
+      {shown === "backups" && <StackBackups stack={name} services={services} lastBackupAt={backup?.at} />}
+      {shown === "services" && (
         <>
           <ServiceGrid
             cluster={cluster}

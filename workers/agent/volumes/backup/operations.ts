@@ -19,6 +19,7 @@ import { withHooks } from "./hooks.ts";
 import { inspectData, restoreInPlace } from "./in-place.ts";
 import { createRepositoryFiles, storeRepository } from "./remote-init.ts";
 import { type Restic, withRestic } from "./restic.ts";
+import { restoreFolderSnapshot } from "./restore-folder.ts";
 import { restoreSnapshot, verifySnapshot } from "./restore.ts";
 import { readSnapshotFiles } from "./snapshot-files.ts";
 import {
@@ -77,7 +78,11 @@ export function createBackupOperations(run = runCaptured, isAtReserve = isDiskAt
     removeSnapshots: resticOperation((restic, { snapshots }) => forget(restic, snapshots).then(noResult)),
     readSnapshotFiles: resticOperation((restic, input) => readSnapshotFiles(restic, input, restic.host.output)),
     restoreSnapshot: withBackupLock(
-      withStagingLock(resticOperation((restic, input) => restoreSnapshot(restic, input).then(noResult))),
+      withStagingLock(
+        resticOperation((restic, input) =>
+          (input.isOfFolder ? restoreFolderSnapshot : restoreSnapshot)(restic, input).then(noResult),
+        ),
+      ),
     ),
     verifySnapshot: withBackupLock(resticOperation(verifySnapshot)),
     inspectData,
