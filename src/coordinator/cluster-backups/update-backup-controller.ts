@@ -2,7 +2,8 @@
 // result, and asks for a new one after a restart of the coordinator.
 
 import { clusterBackupOf, snapshotsOf } from "#core/backups/cluster/entries.ts";
-import { hasOtherWriter, INDEX_LABEL } from "#core/backups/cluster/repository.ts";
+import { hasOtherWriter, INDEX_LABEL, UPDATE_LABEL, writerIdOf } from "#core/backups/cluster/repository.ts";
+import { updateMarkTags } from "#core/backups/cluster/update-marks.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import {
   chooseIndexNode,
@@ -26,6 +27,7 @@ import type { VolumeStoreClient } from "../volumes/clients/volume-store-client.t
 import { backUpStack, readerSlotsOf } from "./back-up-stack.ts";
 import { listRepository } from "./client.ts";
 import type { ClusterBackupInput } from "./cluster-backup-controller.ts";
+import { streamOf } from "./write-index.ts";
 
 /** A node may be reconnecting, as after a restart of the coordinator or a power cut. */
 const NODE_WAIT_MS = 30_000;
@@ -159,9 +161,25 @@ export class UpdateBackupController extends Controller {
       const [entry] = await Promise.all([this.#backUp(stack, backup, attempt), this.#checkRepository(backup, attempt)]);
       attempt.result ??= { endedMs: clock.bootMs(), entry };
       attempt.ended.resolve();
+      if (attempt.result.entry !== undefined) await this.#mark(stack, backup, entry);
     } catch (error) {
       this.#fail(stack, attempt, reasonOf(error));
     }
+  }
+
+  /** Only a rebuild needs the mark, so the update neither waits for it nor cancels it. */
+  async #mark(stack: string, backup: ClusterBackup, entry: StackEntry): Promise<void> {
+    const { queue, log, worldOf } = this.context;
+    const index = chooseIndexNode(worldOf(queue.state), backup.repository);
+    if (index.kind !== "proceed") return;
+    const target = clusterTargetOf({ ...this.#input, state: queue.state }, backup, index.node, UPDATE_LABEL);
+    const tags = updateMarkTags(
+      writerIdOf(clusterOf(queue.state)),
+      entry.data.flatMap(({ snapshot }) => snapshot ?? []),
+    );
+    await this.#input.client.store(target, tags, streamOf(Buffer.from(stack))).catch((error: unknown) => {
+      log.warn("a rebuild will not find the backup before an update", { stack, reason: reasonOf(error) });
+    });
   }
 
   #fail(stack: string, attempt: Attempt, failure: string): void {
@@ -213,7 +231,7 @@ export class UpdateBackupController extends Controller {
         client,
         state: queue.state,
         backup,
-        // A rebuild does not use this backup.
+        // These warnings are about what a rebuild starts.
         plan: { ...plan, warnings: [] },
         signal,
         targetOf: (node, label) => this.#targetOf(backup, attempt, node, label),

@@ -11,6 +11,7 @@ import {
   newestIndex,
   writerIdOf,
 } from "#core/backups/cluster/repository.ts";
+import { inheritedSnapshots } from "#core/backups/cluster/update-marks.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { imagesToSave } from "#core/commands/backups/cluster-run-plan.ts";
 import { prepareIndex, type RunRef } from "#core/commands/backups/cluster-run-results.ts";
@@ -51,7 +52,8 @@ export async function writeIndex(input: IndexInput): Promise<readonly string[]> 
   const state = await input.encryptedState();
   const backup = backupOfRun(input);
   const snapshots = [...entriesOf(backup).flatMap(snapshotsOf), ...images.map(({ snapshot }) => snapshot)];
-  const tags = indexTags(listing, { writerId: writerIdOf(clusterOf(queue.state)), runId: run.id, snapshots });
+  const writerId = writerIdOf(clusterOf(queue.state));
+  const tags = indexTags(listing, { writerId, runId: run.id, snapshots });
   const index = await client.store(targetOf(INDEX_LABEL), tags, streamOf(state));
   const after = await list();
   if (newestIndex(after)?.id !== index)
@@ -59,8 +61,8 @@ export async function writeIndex(input: IndexInput): Promise<readonly string[]> 
   await queue.commit(expireUpdateBackups(input.nowMs()));
   const unrecorded = input.unrecordedSnapshots();
   // The next run removes them.
-  const expired =
-    unrecorded === undefined ? [] : expiredSnapshots(after, [...unrecorded, ...updateSnapshotsOf(queue.state)]);
+  const ofUpdates = [...updateSnapshotsOf(queue.state), ...inheritedSnapshots(after, writerId)];
+  const expired = unrecorded === undefined ? [] : expiredSnapshots(after, [...unrecorded, ...ofUpdates]);
   if (expired.length === 0) return warnings;
   onStep({ stepKind: "removal", step: "the removal of old backups" });
   try {
@@ -107,6 +109,6 @@ async function* blobStreamOf(blobs: IndexInput["blobs"], image: StoredImage): By
   for (const blob of blobsOf(image)) yield* blobs.read(blob);
 }
 
-async function* streamOf(bytes: Uint8Array): ByteStream {
+export async function* streamOf(bytes: Uint8Array): ByteStream {
   yield bytes;
 }

@@ -17,6 +17,7 @@ import { ProgressLine } from "../../operations/volumes/progress-line.ts";
 import { readRepositoryLogin } from "../../operations/volumes/repository-login.ts";
 import { DEFAULT_TIMEOUT_MS, waitForServices, withAcceptedVersion } from "../../operations/wait/wait.ts";
 import type { OpenHost } from "./inspect.ts";
+import { printNewerBackups } from "./newer-backups.ts";
 import { planRebuild } from "./plan-rebuild.ts";
 import { nodeNameOf, type Plan } from "./plan.ts";
 import { type BackupSource, fetchBackup, type FetchedBackup, readRecoveryKey } from "./read-backup.ts";
@@ -173,6 +174,9 @@ export async function finishRebuild(
     () => undefined,
     (error: unknown) => error,
   );
+  const stacks = new Set((await client("GET /v1/stacks")).map(({ name }) => name));
+  const withData = new Set(items.flatMap((item) => (item.kind === "image" ? [] : item.stacks)));
+  await printNewerBackups(context, [...stacks.intersection(withData)], contextName);
   if (missing.length > 0)
     throw new DavitError("unavailable", "the cluster is rebuilt, but some services wait for their data", {
       details: missing.map((item) => {
