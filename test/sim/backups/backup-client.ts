@@ -110,6 +110,7 @@ export class SimBackupClient implements ClusterBackupClient {
     const { nodes, repository } = this.#input;
     const all: ResticWork = {
       listRepository: () => () => repository.list(),
+      measureSnapshot: (request) => () => repository.read(request.snapshot).length,
       checkRepository: () => () => (repository.list(), null),
       unlockRepository: () => (operation) => (repository.unlock(operation), null),
       removeSnapshots: (request) => (operation) => repository.remove(operation, request.snapshots).then(() => null),

@@ -4,7 +4,8 @@
 /** The checks that a sweep of each simulation must use. */
 /** The simulation of undone updates aims each of these faults at each of these stages. */
 export const UNDO_VICTIMS = ["coordinator killed", "agent killed", "node isolated"] as const;
-export const UNDO_STAGES = ["backing up", "preparing", "stopping", "swapping", "starting"] as const;
+const EXCHANGE_STAGES = ["preparing", "stopping", "swapping", "starting"] as const;
+export const UNDO_STAGES = ["backing up", ...EXCHANGE_STAGES] as const;
 
 export const CHECKS = {
   general: [
@@ -165,6 +166,14 @@ export const CHECKS = {
     "U6 update",
     "U6 undo",
     ...UNDO_VICTIMS.flatMap((victim) => UNDO_STAGES.map((stage) => `U6 ${victim} while ${stage}` as const)),
+    "U7 start",
+    "U8 restore",
+    "U8 copy",
+    "U8 kept",
+    "U9 other stack",
+    "U10 backup",
+    "U10 restore",
+    ...UNDO_VICTIMS.flatMap((victim) => EXCHANGE_STAGES.map((stage) => `U10 ${victim} while ${stage}` as const)),
   ],
 } as const;
 

@@ -45,6 +45,20 @@ const MUTANTS: readonly Mutant[] = [
     find: "...updateEntriesOf(state).flatMap(snapshotsOf),",
     replace: "",
   },
+  {
+    name: "a stack starts after it has got the data of another one",
+    invariant: "U7",
+    in: "changeCodeForRestore",
+    find: "restore?.from !== stack && service.stopped !== true",
+    replace: "false",
+  },
+  {
+    name: "a restore takes the newest backup, whichever the user has named",
+    invariant: "U8",
+    in: "chooseSnapshot",
+    find: 'snapshot === "latest"',
+    replace: "true",
+  },
 ];
 
 export const UNDO_MUTANTS: readonly Mutant[] = MUTANTS.map((mutant) => ({ ...mutant, isAboutUndo: true }));

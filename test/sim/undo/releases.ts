@@ -9,7 +9,9 @@ import type { SeededRandom } from "../kernel/seeded-random.ts";
 import { BACKUP } from "../volumes/run-seed.ts";
 
 export const STACK = "shop";
-export const FOLDER = "/srv/shop";
+export const FOLDER = `/srv/${STACK}`;
+/** The stack that gets a copy of its data. */
+export const STAGING = "staging";
 /** The job runs for a few seconds, several times a minute. */
 export const JOB_NAME = "report";
 
@@ -58,9 +60,9 @@ export class Releases {
     return next;
   }
 
-  specOf(release: Release): StackSpec {
-    const services = [...release].map(([name, number]) => this.#serviceOf(name, number));
-    const spec = stackOf(STACK, services);
+  specOf(release: Release, stack = STACK): StackSpec {
+    const services = [...release].map(([name, number]) => this.#serviceOf(stack, name, number));
+    const spec = stackOf(stack, services);
     return { ...spec, volumes: spec.volumes.map((one, at) => (at === 0 ? { ...one, ...this.#settings } : one)) };
   }
 
@@ -76,19 +78,19 @@ export class Releases {
     return this.#count;
   }
 
-  #serviceOf(name: string, number: number): ServiceSpec {
-    const base = serviceOf(STACK, name, {
+  #serviceOf(stack: string, name: string, number: number): ServiceSpec {
+    const base = serviceOf(stack, name, {
       image: `${name}:${number}`,
       replicas: name === "web" ? 2 : 1,
-      env: { STACK, SERVICE: name, RELEASE: `${number}` },
-      ...(["db", "files", "search"].includes(name) && { volume: `${STACK}_${name}` }),
+      env: { STACK: stack, SERVICE: name, RELEASE: `${number}` },
+      ...(["db", "files", "search"].includes(name) && { volume: `${stack}_${name}` }),
     });
     if (name === JOB_NAME) return asJob(base);
     const { container } = base.template;
-    const folder = { kind: "bind", source: FOLDER, target: "/uploads", readOnly: false } as const;
+    const folder = { kind: "bind", source: `/srv/${stack}`, target: "/uploads", readOnly: false } as const;
     const mounts = name === "uploads" ? [folder] : container.mounts;
     const dependency = {
-      service: `${STACK}_db`,
+      service: `${stack}_db`,
       condition: "service_started",
       required: true,
       restart: false,

@@ -1,5 +1,6 @@
 // Runs one simulation of undone updates from a seed. A bad release is deployed up to five times, nightly backups run,
 // and the user rolls the stack back with its data, all among faults. The old release must then run again (U6).
+// At last the user restores the stack, and copies its data to a second one (U10).
 
 import type { Actor } from "#api/server/context.ts";
 import type { ApiDependencies } from "#api/server/dependencies.ts";
@@ -12,9 +13,11 @@ import { requestDataRollback } from "#core/commands/stacks/data-rollback-request
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { guardDataRollbacks } from "#core/commands/stacks/guard-data-rollbacks.ts";
 import { recordDeployments } from "#core/commands/stacks/record-deployment.ts";
+import { requestRestore } from "#core/commands/stacks/restore-request.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
 import { dataRollbackOf, isUnfinished } from "#core/facts/cluster/data-rollbacks.ts";
 import { deploymentsOf } from "#core/facts/cluster/deployments.ts";
+import type { StackEntry } from "#core/model/cluster/cluster-backup.ts";
 import { parseStagingName } from "#core/model/volumes/staging-volume.ts";
 import { BACKUP_FAULT_NAMES, BackedUpCluster } from "../backups/backed-up-cluster.ts";
 import { sha256 } from "../backups/memory-blobs.ts";
@@ -29,7 +32,8 @@ import { CommandRunner } from "../workload/command-runner.ts";
 import { FaultInjector, FAULTS } from "../workload/faults.ts";
 import { UntrustedClients } from "../workload/untrusted-clients.ts";
 import { Cluster } from "../world/cluster.ts";
-import { FOLDER, JOB_NAME, type Release, Releases, STACK } from "./releases.ts";
+import { FOLDER, JOB_NAME, type Release, Releases, STACK, STAGING } from "./releases.ts";
+import { RestoreChecks } from "./restore-checks.ts";
 import { StageFaults } from "./stage-faults.ts";
 import { isOf, UndoChecks } from "./undo-checks.ts";
 
@@ -46,7 +50,9 @@ const DAY_MS = 86_400_000;
 export function runUndoSeed(options: RunOptions): RunResult {
   const run = new UndoRun(options);
   run.deployFirstRelease();
-  for (let count = 0; count < UPDATES && run.updateAndUndo(); count++);
+  let count = 0;
+  while (count < UPDATES && run.updateAndUndo()) count++;
+  if (count === UPDATES && run.restore(STACK)) run.restore(STAGING);
   return run.result();
 }
 
@@ -65,6 +71,7 @@ class UndoRun {
   readonly #owner: Owner;
   readonly #releases: Releases;
   readonly #checks: UndoChecks;
+  readonly #restoreChecks: RestoreChecks;
   readonly #stageFaults: StageFaults;
   readonly #faultNames: readonly string[];
   /** Decides when the user repeats an undone release, or interferes with a rollback. */
@@ -90,7 +97,8 @@ class UndoRun {
     this.#good = this.#releases.first;
     this.#checks = new UndoChecks(this.#world, history);
     this.#stageFaults = new StageFaults(this.#world, findings);
-    simulation.observers.push(this.#checks);
+    this.#restoreChecks = new RestoreChecks(this.#world, history);
+    simulation.observers.push(this.#checks, this.#restoreChecks);
     const part = chance.oneOf(0, 0, 0.05, 0.15);
     const names = [...FAULTS.map(({ name }) => name).filter((name) => DATA_FAULTS.test(name)), ...BACKUP_FAULT_NAMES];
     this.#faultNames = faults ?? names.filter(() => chance.happens(part));
@@ -101,6 +109,7 @@ class UndoRun {
     const hasViolation = (): boolean => {
       this.#stageFaults.poll();
       this.#checks.poll();
+      this.#restoreChecks.poll();
       return this.#findings.first !== undefined;
     };
     if (!hasViolation()) this.#cluster.run(forMs, hasViolation);
@@ -116,7 +125,10 @@ class UndoRun {
     return unmet;
   }
 
-  #require(name: "U6 update" | "U6 undo", unmetCondition: () => string | undefined): boolean {
+  #require(
+    name: "U6 update" | "U6 undo" | "U10 backup" | "U10 restore",
+    unmetCondition: () => string | undefined,
+  ): boolean {
     const unmet = this.#runUntil(RECOVERY_DEADLINE_MS, unmetCondition);
     this.#findings.check(name, unmet === undefined, () => unmet ?? "");
     return unmet === undefined;
@@ -162,6 +174,54 @@ class UndoRun {
     return isBack && this.#findings.first === undefined;
   }
 
+  /** Gives the stack the data of the shop's newest backup, or of the one before. Returns false after a violation. */
+  restore(stack: string): boolean {
+    const { stormMs = FAULT_PHASE_MS } = this.#options;
+    if (stack !== STACK) this.#deploy(this.#good, stack);
+    if (!this.#require("U6 update", () => this.#differenceToGood(stack))) return false;
+    const snapshots = this.#backUpShop();
+    if (this.#chance.happens(0.3)) this.#backUpShop();
+    if (!this.#run(this.#chance.between(1_000, 5_000))) return false;
+    const earlierId = dataRollbackOf(this.#cluster.state, stack)?.id;
+    const missing = (): string | undefined => this.#requestRestore(stack, snapshots[0], earlierId);
+    this.#restoreChecks.begin(stack, snapshots);
+    const endFaults = this.#beginFaults();
+    this.#runUntil(stormMs, missing);
+    endFaults();
+    const isDone = this.#require("U10 restore", () => missing() ?? this.#differenceToGood() ?? this.#leftover());
+    this.#run(5 * STEP_MS);
+    this.#restoreChecks.end();
+    return isDone && this.#findings.first === undefined;
+  }
+
+  /** Returns the snapshots of a new backup, which stays for two days. */
+  #backUpShop(): readonly string[] {
+    const entry = (): StackEntry | undefined =>
+      clusterBackupOf(this.#cluster.state)?.stacks.find(({ stack }) => stack === STACK)?.entry;
+    const earlier = entry()?.data[0]?.snapshot;
+    this.#require("U10 backup", () => {
+      if (clusterBackupOf(this.#cluster.state)?.run !== undefined) return "a run has not ended";
+      if (entry()?.data[0]?.snapshot !== earlier) return undefined;
+      void this.#owner.backUp();
+      return "the shop has no new backup";
+    });
+    return entry()?.data.flatMap(({ snapshot }) => snapshot ?? []) ?? [];
+  }
+
+  /** Requests the restore unless one is running or done, and says what is still missing. */
+  #requestRestore(stack: string, snapshot: string | undefined, earlierId: string | undefined): string | undefined {
+    const rollback = dataRollbackOf(this.#cluster.state, stack);
+    if (rollback !== undefined && isUnfinished(rollback)) return `the restore is still ${rollback.stage}`;
+    if (rollback?.stage === "done" && rollback.id !== earlierId) return undefined;
+    const request = { stack, from: STACK, snapshot, isAdmin: true, allowsStaying: false, worldOf: this.#user.worldOf };
+    if (this.#repository.trouble === undefined)
+      void this.#user.run(
+        `restore ${stack}`,
+        asInApi(requestRestore({ ...request, listing: this.#repository.list() })),
+      );
+    return `the restore is refused or fails: ${rollback?.failure ?? "see the user's last command"}`;
+  }
+
   /** Returns the function that ends them. */
   #beginFaults(): () => void {
     const kinds = [...FAULTS, ...this.#world.faults].filter(({ name }) => this.#faultNames.includes(name));
@@ -195,10 +255,10 @@ class UndoRun {
   }
 
   /** Repeats the request until it has an answer. A script agrees to go on when the backup has failed. */
-  #deploy(release: Release): void {
+  #deploy(release: Release, stack = STACK): void {
     const { simulation } = this.#cluster;
     const [isScript, skipsAtMs] = [this.#chance.happens(0.3), simulation.nowMs + BACKUP_WAIT_MS];
-    const command = asInApi(deployStack(this.#releases.specOf(release)));
+    const command = asInApi(deployStack(this.#releases.specOf(release, stack)));
     let [asked, unmet]: [unknown, string | undefined] = [undefined, "no coordinator answers"];
     let [requests, consent]: [number, readonly string[]] = [0, []];
     simulation.journal.write("user", `deploy ${[...release].map((entry) => entry.join(":")).join(" ")}`);
@@ -263,8 +323,10 @@ class UndoRun {
     return `the rollback is refused or fails: ${rollback?.failure ?? "see the user's last command"}`;
   }
 
-  #differenceToGood(): string | undefined {
-    const running = this.#cluster.nodes.flatMap(({ engine }) => engine.running);
+  #differenceToGood(stack = STACK): string | undefined {
+    const running = this.#cluster.nodes
+      .flatMap(({ engine }) => engine.running)
+      .filter((one) => writerOf(one).stack === stack);
     const other = running.find((container) => !isOf(this.#good, container));
     if (other !== undefined) return `${other.name} still runs`;
     const names = running.map((container) => writerOf(container).service);

@@ -1,7 +1,7 @@
 // Aims faults at the stages of an update and of its rollback, which are too short for random faults to hit each of
 // them. A fault counts for the stage in which it really happens.
 
-import { dataRollbackOf } from "#core/facts/cluster/data-rollbacks.ts";
+import { dataRollbacksOf } from "#core/facts/cluster/data-rollbacks.ts";
 import type { BackedUpCluster } from "../backups/backed-up-cluster.ts";
 import { UNDO_STAGES, UNDO_VICTIMS } from "../checks/check-names.ts";
 import type { ViolationRecorder } from "../checks/violation.ts";
@@ -44,8 +44,8 @@ export class StageFaults {
 
   #presentStage(): Stage | undefined {
     const { cluster, backend } = this.#world;
-    const stored = dataRollbackOf(cluster.state, STACK)?.stage;
-    const stage = UNDO_STAGES.find((one) => one === stored);
+    const stored = dataRollbacksOf(cluster.state).map(({ stage }) => stage);
+    const stage = UNDO_STAGES.find((one) => stored.some((other) => other === one));
     if (stage !== undefined || cluster.running === undefined) return stage;
     const attempt = backend?.updateBackupOf(STACK);
     return attempt !== undefined && attempt.ageMs === undefined ? "backing up" : undefined;
@@ -60,7 +60,10 @@ export class StageFaults {
     // The longer times outlast a node's lease.
     const forMs = this.#chance.oneOf(100, 1_000, 5_000, 20_000, 45_000);
     journal.write("fault", `${victim} (${host.name}) while ${stage}, for ${forMs} ms`);
-    this.#findings.count(`U6 ${victim} while ${stage}`);
+    const isRestore = dataRollbacksOf(this.#world.cluster.state).some((one) => one.stage === stage && one.restore);
+    this.#findings.count(
+      stage !== "backing up" && isRestore ? `U10 ${victim} while ${stage}` : `U6 ${victim} while ${stage}`,
+    );
     if (victim === "coordinator killed") return machine.kill(forMs);
     if (victim === "agent killed") return host.killAgent(forMs);
     network.isolate(host.address);
