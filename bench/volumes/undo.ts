@@ -1,4 +1,4 @@
-// Measures what the backup before an update costs, and how long an undo interrupts a site with 200 MB of data.
+// Measures what the backup before an update costs, and how long an undo or a restore interrupts a site with 200 MB of data.
 
 import type { Lab } from "#test/lab/harness/lab.ts";
 import { notes, type Version } from "#test/lab/undo/applications.ts";
@@ -7,6 +7,7 @@ import { Deployment, UNDO } from "#test/lab/undo/deployment.ts";
 import { formatWithRange, median, type Row, seconds } from "../harness/statistics.ts";
 
 const DATA = "/var/lib/docker/volumes/notes_data/_data";
+const BY_HAND = "/var/lib/docker/by-hand";
 const MAX_OVER_RESTIC_MS = 3_000;
 const MAX_OVER_RESTART_MS = 5_000;
 /** Two equal deployments differ by this much. */
@@ -14,7 +15,7 @@ const NOISE_MS = 300;
 
 /** A command under writes. */
 type Timing = { readonly tookMs: number; readonly gapMs: number; readonly failures: number; readonly writes: number };
-type Run = Readonly<Record<"plain" | "backedUp" | "byHand" | "restart" | "undo", Timing>>;
+type Run = Readonly<Record<"plain" | "backedUp" | "byHand" | "restart" | "undo" | "restore" | "restoreByHand", Timing>>;
 
 export async function measureUndo(lab: Lab, runs: number): Promise<readonly Row[]> {
   const cluster = await startClusterWithServer(lab, 1);
@@ -27,7 +28,7 @@ export async function measureUndo(lab: Lab, runs: number): Promise<readonly Row[
     await resticByHand(lab, "init");
     const measured: Run[] = [];
     for (let run = 0; run < runs; run++) measured.push(await measureRun(site));
-    return [...backupRows(measured), undoRow(measured), withoutSetting];
+    return [...backupRows(measured), undoRow(measured), ...restoreRows(measured), withoutSetting];
   } finally {
     await cluster.down();
   }
@@ -66,7 +67,12 @@ async function measureRun(site: Deployment): Promise<Run> {
     if (!output.includes("backing up")) throw new Error(output);
   });
   const undo = await underWrites(site, () => site.must(UNDO));
-  return { restart, plain, byHand, backedUp, undo };
+  const restoreByHand = await underWrites(site, () =>
+    resticByHand(lab, `restore latest --target ${BY_HAND} && sync -f ${BY_HAND}`),
+  );
+  await lab.on("n1", `rm -rf ${BY_HAND}`);
+  const restore = await underWrites(site, () => site.must("davit stack restore notes --yes"));
+  return { restart, plain, byHand, backedUp, undo, restore, restoreByHand };
 }
 
 function backupRows(runs: readonly Run[]): readonly Row[] {
@@ -99,6 +105,28 @@ function undoRow(runs: readonly Run[]): Row {
     target: `≤ ${MAX_OVER_RESTART_MS / 1_000} s more`,
     holds: median(gaps("undo")) <= median(gaps("restart")) + MAX_OVER_RESTART_MS,
   };
+}
+
+function restoreRows(runs: readonly Run[]): readonly Row[] {
+  const [gaps, restartGaps] = [runs.map(({ restore }) => restore.gapMs), runs.map(({ restart }) => restart.gapMs)];
+  const times = runs.map(({ restore }) => restore.tookMs);
+  const byHand = runs.map(({ restoreByHand, restart }) => restoreByHand.tookMs + restart.tookMs);
+  return [
+    {
+      what: "longest time without an answer in davit stack restore",
+      davit: formatWithRange(gaps),
+      floor: `${formatWithRange(restartGaps)} in davit restart`,
+      target: `≤ ${MAX_OVER_RESTART_MS / 1_000} s more`,
+      holds: median(gaps) <= median(restartGaps) + MAX_OVER_RESTART_MS,
+    },
+    {
+      what: "time of that command",
+      davit: formatWithRange(times),
+      floor: `${formatWithRange(byHand)} for restic by hand, and a restart`,
+      target: `≤ ${MAX_OVER_RESTIC_MS / 1_000} s more`,
+      holds: median(times) <= median(byHand) + MAX_OVER_RESTIC_MS,
+    },
+  ];
 }
 
 function deploy(site: Deployment, version: Version, flags = ""): Promise<Timing> {

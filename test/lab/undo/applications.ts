@@ -17,15 +17,20 @@ export type Content = { readonly rows: readonly number[]; readonly files: readon
 /** Prints the numbers in a copy of some data, which a container of this kind of image has at `path`. */
 export type Reader = { readonly image: string; readonly path: string; readonly script: string };
 
-export type Application = {
+export type Site = {
   /** The kinds of images that it needs, in test/lab/apps/images.ts. */
   readonly images: readonly string[];
-  /** The exit code of a deployment of version 2. */
-  readonly updateExitCode: number;
+  /** Is repeated after the first deployment, until it succeeds. */
+  readonly install?: (project: ProjectFolder) => Promise<unknown>;
   readonly writeProject: (project: ProjectFolder, version: Version) => void;
   /** Rejects unless the write is acknowledged. */
   readonly write: (project: ProjectFolder, id: number) => Promise<unknown>;
   readonly read: (project: ProjectFolder) => Promise<Content & { readonly version: number }>;
+};
+
+export type Application = Site & {
+  /** The exit code of a deployment of version 2. */
+  readonly updateExitCode: number;
   /** Waits until version 2 has done its damage. */
   readonly untilDamaged: (project: ProjectFolder) => Promise<void>;
   /** `files` reads the volume `uploads`, and `rows` any other data. */
@@ -33,22 +38,23 @@ export type Application = {
 };
 
 export const imageOf = ({ cluster }: ProjectFolder, tag: string): string => `${cluster.lab.registry}/apps:${tag}`;
-const on = (node: string) => ({ placement: { constraints: [`node.hostname == ${node}`] } });
-const routeOf = ({ name }: ProjectFolder, port: number) => [{ host: `${name}.test`, port }];
+export const on = (node: string) => ({ placement: { constraints: [`node.hostname == ${node}`] } });
+export const routeOf = ({ name }: ProjectFolder, port: number) => [{ host: `${name}.test`, port }];
 
-async function get({ cluster, name }: ProjectFolder, query = ""): Promise<string> {
+export async function get({ cluster, name }: ProjectFolder, query = "", form?: URLSearchParams): Promise<string> {
   const response = await fetch(`https://${cluster.lab.ip("n1")}/${query}`, {
     headers: { host: `${name}.test` },
     tls: { rejectUnauthorized: false, serverName: `${name}.test` },
     signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
     keepalive: false,
+    ...(form && { method: "POST", body: form }),
   });
   const body = await response.text();
   if (!response.ok) throw new Error(`${name} answers with status ${response.status}: ${body.slice(0, 200)}`);
   return body;
 }
 
-const OVER_HTTP: Pick<Application, "write" | "read"> = {
+export const OVER_HTTP: Pick<Application, "write" | "read"> = {
   write: (project, id) => get(project, `?id=${id}`),
   read: async (project) => JSON.parse(await get(project)) as Content & { version: number },
 };

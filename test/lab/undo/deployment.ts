@@ -3,54 +3,18 @@
 
 import { expect } from "vitest";
 import { quoteArgv } from "#ssh/base/quote.ts";
-import { pushImages } from "../apps/images.ts";
-import { type Cluster, waitUntil } from "../harness/cluster.ts";
-import { ProjectFolder } from "../harness/project-folder.ts";
+import type { Cluster } from "../harness/cluster.ts";
 import { type Application, type Content, imageOf, numbersIn, type Reader } from "./applications.ts";
-import { Writer } from "./writer.ts";
+import { FIRST_IDS, type Item, missingFrom, WrittenSite } from "./written-site.ts";
 
 export const UNDO = "davit rollback --data --yes";
-/** The writes that the bad versions destroy. */
-const FIRST_IDS = Array.from({ length: 10 }, (_, id) => id);
 
-type Item = { readonly kind: string; readonly name: string; readonly node: string; readonly keptAs?: string };
-export type UndoState = { readonly stage: string; readonly message?: string; readonly items: readonly Item[] };
-
-export class Deployment extends ProjectFolder {
-  readonly application: Application;
+export class Deployment extends WrittenSite<Application> {
   /** The writes that the current data must have. */
   #expected: readonly number[] = FIRST_IDS;
-  #nextId = FIRST_IDS.length;
 
-  /** Deploys version 1, and makes the first writes. */
-  static async start(cluster: Cluster, name: string, application: Application): Promise<Deployment> {
-    const started = new Deployment(cluster, name, application);
-    await pushImages(cluster.lab, application.images.map((kind) => imageOf(started, `${kind}-1`)).join(" "));
-    application.writeProject(started, 1);
-    await started.must("davit deploy");
-    await waitUntil(`${name} answers`, 60_000, () => application.read(started).then(Boolean, () => false));
-    for (const id of FIRST_IDS) await application.write(started, id);
-    return started;
-  }
-
-  constructor(cluster: Cluster, name: string, application: Application) {
-    super(cluster, name);
-    this.application = application;
-  }
-
-  /** Runs a line, and logs it with its output and its time. */
-  async type(line: string): Promise<{ readonly exitCode: number; readonly output: string }> {
-    const startedMs = performance.now();
-    const { exitCode, stdout, stderr } = await this.run(line);
-    const tookMs = Math.round(performance.now() - startedMs);
-    console.log(`${this.name}$ ${line}\n${stderr}${stdout}exit code ${exitCode} after ${tookMs} ms`);
-    return { exitCode, output: stderr + stdout };
-  }
-
-  async succeed(line: string): Promise<string> {
-    const { exitCode, output } = await this.type(line);
-    expect(exitCode, `${line}\n${output}`).toBe(0);
-    return output;
+  static start(cluster: Cluster, name: string, application: Application): Promise<Deployment> {
+    return new Deployment(cluster, name, application).begin();
   }
 
   /** Deploys version 2, and returns the command's output. */
@@ -66,30 +30,6 @@ export class Deployment extends ProjectFolder {
     const output = await this.update();
     expect(output).toContain(`backing up ${this.name} before its update`);
     expect(output).not.toContain("without a backup");
-  }
-
-  read(): ReturnType<Application["read"]> {
-    return this.application.read(this);
-  }
-
-  undoState(): Promise<UndoState> {
-    return this.cluster.coordinator.get(`/v1/stacks/${this.name}/data-rollback`);
-  }
-
-  /** Returns the writer, which has stopped. */
-  async writeDuring(work: (writer: Writer) => Promise<unknown>): Promise<Writer> {
-    const writer = new Writer(() => {
-      const id = this.#nextId++;
-      return [id, this.application.write(this, id)];
-    });
-    try {
-      await writer.untilMore();
-      await work(writer);
-      await writer.untilMore();
-    } finally {
-      await writer.stop();
-    }
-    return writer;
   }
 
   /** Runs both steps under writes, and checks the result. Returns what the old data has. */
@@ -142,10 +82,4 @@ export class Deployment extends ProjectFolder {
     await lab.on(node, `rm -rf ${copy} ${copy}.tar`);
     return numbersIn(numbers);
   }
-}
-
-/** Returns the writes whose row or file is missing. */
-export function missingFrom(content: Content, ids: readonly number[]): readonly number[] {
-  const whole = new Set(content.rows).intersection(new Set(content.files));
-  return ids.filter((id) => !whole.has(id));
 }

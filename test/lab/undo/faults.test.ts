@@ -5,12 +5,10 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { type Cluster, waitUntil } from "../harness/cluster.ts";
 import { testLab } from "../harness/lab.ts";
 import { notes } from "./applications.ts";
-import { startClusterWithServer, turnOnBackups } from "./backed-up-cluster.ts";
+import { kill, STAGES, startClusterWithServer, turnOnBackups, VICTIMS } from "./backed-up-cluster.ts";
 import { Deployment, UNDO } from "./deployment.ts";
 import { Witness } from "./witness.ts";
 
-const STAGES = ["preparing", "stopping", "swapping", "starting"];
-const VICTIMS = ["the coordinator", "the agent of n1", "the agent of n2"];
 /** A stage can pass between two polls. The round is then repeated. */
 const MAX_ATTEMPTS = 3;
 const POLL_MS = 5;
@@ -33,14 +31,6 @@ afterAll(async () => {
   witness.close();
   await cluster.down();
 });
-
-async function kill(victim: string): Promise<void> {
-  const { coordinator } = cluster;
-  if (victim === "the coordinator") {
-    await coordinator.kill();
-    await coordinator.start();
-  } else await lab.on(victim.slice(-2), "systemctl kill --kill-who=main --signal=KILL davit-agent");
-}
 
 /** Runs a round in which `disturb` runs beside the undo. If the command then fails, a repeat must finish the job. */
 async function expectUndoDespite(disturb: (isRunning: () => boolean) => Promise<void>): Promise<void> {
@@ -72,7 +62,7 @@ test.each(STAGES.flatMap((stage) => VICTIMS.map((victim) => [victim, stage])))(
       await expectUndoDespite(async (isRunning) => {
         while (isRunning() && (await site.undoState()).stage !== stage) await Bun.sleep(POLL_MS);
         state.isKilled = isRunning();
-        if (state.isKilled) await kill(victim);
+        if (state.isKilled) await kill(cluster, victim);
       });
     expect(state.isKilled, `the stage ${stage} was seen`).toBe(true);
   },
@@ -86,7 +76,7 @@ test.each(VICTIMS)(
       const delayMs = Math.round(Math.random() * undoMs);
       await Bun.sleep(delayMs);
       console.log(`killing ${victim} after ${delayMs} ms, in the stage ${(await site.undoState()).stage}`);
-      await kill(victim);
+      await kill(cluster, victim);
     }),
   TIMEOUT_MS,
 );
@@ -102,7 +92,7 @@ test.each(VICTIMS.map((victim, at) => [victim, `killed${at}`]))(
       const { stage } = await cluster.coordinator.get<{ stage: string }>(`/v1/stacks/${name}/update-backup`);
       return stage === "running";
     });
-    await kill(victim);
+    await kill(cluster, victim);
     const ended = await first;
     await cluster.coordinator.untilConnected();
     if (ended.exitCode !== 0) await own.succeed("davit deploy");

@@ -8,8 +8,9 @@ import { fillDisk, freeDisk } from "../harness/host-disk.ts";
 import { testLab } from "../harness/lab.ts";
 import { type Application, notes } from "./applications.ts";
 import { startClusterWithServer, turnOnBackups } from "./backed-up-cluster.ts";
-import { Deployment, missingFrom, UNDO } from "./deployment.ts";
+import { Deployment, UNDO } from "./deployment.ts";
 import { Witness } from "./witness.ts";
+import { missingFrom } from "./written-site.ts";
 
 /** davit waits 60 s for a silent repository. The rest is for a busy machine. */
 const LONGEST_SILENCE_MS = 80_000;
