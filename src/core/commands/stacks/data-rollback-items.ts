@@ -72,6 +72,7 @@ function dataWithoutSnapshot(
 ): Omit<ChosenData, "items"> {
   const [staying, warnings]: [string[], string[]] = [[], []];
   for (const data of clusterDataOf(state, setting)) {
+    if (data.volume !== undefined && isConfiguration(state, data.volume)) continue;
     if (!isWrittenBy(state, stack, data) || wanted.some((one) => isSameData(one, data))) continue;
     const { leftOut } = data;
     const name = data.node === "" ? data.name : describeItem(data);
@@ -84,11 +85,11 @@ function dataWithoutSnapshot(
   return { staying, warnings };
 }
 
-/** Returns undefined if the data is gone, or is configuration, which each version brings along. */
+/** Returns undefined if the data is gone. */
 function placeOf(state: State, stack: string, { kind, name, node }: DataName): Place | undefined {
   if (kind === "volume") {
     const volume = volumeByName(state, name);
-    if (volume === undefined || isConfiguration(state, volume)) return undefined;
+    if (volume === undefined) return undefined;
     const [nodeId] = dataNodesOf(pinOf(state, volume.id));
     return { source: name, volumeId: volume.id, nodeId, users: servicesMounting(state, volume) };
   }
@@ -116,7 +117,7 @@ function usersOfFolder(state: State, folder: string, nodeId: NodeId | undefined)
 }
 
 export function isWrittenBy(state: State, stack: string, { services, volume, leftOut }: ClusterData): boolean {
-  if (leftOut === "read_only" || (volume !== undefined && isConfiguration(state, volume))) return false;
+  if (leftOut === "read_only") return false;
   const isReadOnly = (service: Service): boolean =>
     volume !== undefined &&
     volume.stack !== stack &&

@@ -8,10 +8,11 @@ import { optionalField } from "../../base/optional-field.ts";
 import { quoteWord } from "../../base/shell-word.ts";
 import { currentHistoryOf } from "../../facts/stacks/deployment-history.ts";
 import { plainPath } from "../../facts/volumes/local-data.ts";
+import { isConfiguration } from "../../facts/volumes/sent-files.ts";
 import type { SavedData, StackEntry } from "../../model/cluster/cluster-backup.ts";
 import type { DataRollback } from "../../model/cluster/data-rollback.ts";
 import { stateAfter } from "../../model/draft-state.ts";
-import type { State, World } from "../../model/world.ts";
+import { type State, volumeByName, type World } from "../../model/world.ts";
 import { type Command, type CommandContext, eventOf, outcomeOf, unchanged } from "../base/command.ts";
 import { REPLACED_ID_CHARS } from "../volumes/replaced-data.ts";
 import { type BackupWish, chooseBackup, findSameRollback, refusal } from "./data-rollback-backup.ts";
@@ -49,8 +50,8 @@ export function requestDataRollback(request: DataRollbackRequest): Command<DataR
     if ((request.backupId ?? backupId) !== backupId)
       throw refusal(stack, "it was updated since the plan was made", "run the command again");
     const code = returnWithData(state, context, deployment);
-    const wanted = wantedDataOf(entry, checkedFolders(request, entry));
-    const data = chooseData(stateAfter(state, code.changes), stack, wanted, setting);
+    const after = stateAfter(state, code.changes);
+    const data = chooseData(after, stack, wantedDataOf(after, entry, checkedFolders(request, entry)), setting);
     if (data.items.length === 0) throw refusal(stack, ["none of it would go back", ...data.staying].join("; "));
     const goal = { stack, backupId, backupAtMs: entry.atMs, returnsTo: deployment.number, deployment: newest.number };
     const rollback = newRollback(goal, data, context);
@@ -86,9 +87,12 @@ export function newRollback(
   };
 }
 
-function wantedDataOf({ data }: StackEntry, include: readonly string[]): readonly WantedData[] {
+/** Each version brings its configuration along. */
+function wantedDataOf(state: State, { data }: StackEntry, include: readonly string[]): readonly WantedData[] {
   return data.flatMap((saved) => {
     const { kind, name, node, snapshot, bytes } = saved;
+    const volume = kind === "volume" ? volumeByName(state, name) : undefined;
+    if (volume !== undefined && isConfiguration(state, volume)) return [];
     return snapshot === undefined ? [] : { kind, name, node, snapshot, bytes, refusal: reasonToStay(saved, include) };
   });
 }

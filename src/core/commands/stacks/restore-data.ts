@@ -7,12 +7,13 @@ import type { LeftOutCause } from "../../backups/cluster/left-out.ts";
 import { allDataOf, type StackSnapshot } from "../../backups/cluster/stack-snapshots.ts";
 import { DavitError } from "../../base/errors.ts";
 import { optionalField } from "../../base/optional-field.ts";
+import { dataRollbackOf } from "../../facts/cluster/data-rollbacks.ts";
 import { describeItem } from "../../facts/cluster/rebuild.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { isWithin } from "../../facts/volumes/host-folders.ts";
 import { plainPath } from "../../facts/volumes/local-data.ts";
 import { declaredVolumeName } from "../../facts/volumes/per-replica-volumes.ts";
-import { isConfiguration } from "../../facts/volumes/sent-files.ts";
+import { hasSentFiles, isConfiguration } from "../../facts/volumes/sent-files.ts";
 import type { ClusterBackup } from "../../model/cluster/cluster-backup.ts";
 import type { Service } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
@@ -43,15 +44,35 @@ const EXCHANGEABLE: ReadonlySet<LeftOutCause | undefined> = new Set([
 
 export function chooseRestoredData(state: State, choice: RestoreChoice): ChosenData {
   const { stack, from, setting } = choice;
-  const all = allDataOf(state, setting).filter(({ volume }) => volume === undefined || !isConfiguration(state, volume));
+  const all = allDataOf(state, setting);
   if (from !== stack) return chooseCopiedData(state, choice, all);
-  const own = all.filter((data) => data.stack === stack && isExchangeable(data));
+  const own = all.filter(
+    (data) =>
+      data.stack === stack &&
+      isExchangeable(data) &&
+      (!hasOnlySentFiles(state, data) || mayHaveHadData(state, choice, data)),
+  );
   return chooseData(
     state,
     stack,
     own.flatMap((data) => wantedDataOf(choice, data, data) ?? []),
     setting,
   );
+}
+
+function hasOnlySentFiles(state: State, { volume }: ClusterData): boolean {
+  return volume !== undefined && isConfiguration(state, volume);
+}
+
+/** A project's folder loses its writes when its stack is deployed anew, or gets a backup from before the first one. */
+function mayHaveHadData(
+  state: State,
+  { stack, snapshot }: RestoreChoice,
+  { name, services, volume }: ClusterData,
+): boolean {
+  if (volume?.folder?.isFile === true) return false;
+  const wasRestored = dataRollbackOf(state, stack)?.items.some((item) => item.name === name) === true;
+  return wasRestored || services.every(({ createdAtMs }) => createdAtMs > snapshot.atMs);
 }
 
 function isExchangeable({ nodeId, leftOut }: ClusterData): boolean {
@@ -78,12 +99,16 @@ function chooseCopiedData(state: State, choice: RestoreChoice, all: readonly Clu
     all
       .filter((data) => data.leftOut !== "logs" && isWrittenBy(state, writer, data))
       .map((data) => ({ ...data, mounts: mountsOf(state, writer, data) }));
-  const [sources, targets] = [writtenBy(from), writtenBy(stack)];
+  const sources = writtenBy(from).filter((data) => !hasOnlySentFiles(state, data));
+  const targets = writtenBy(stack);
   const [wanted, staying, warnings]: [WantedData[], string[], string[]] = [[], [], []];
   for (const target of targets) {
     const [source, second] = sources.filter(({ mounts }) => mounts.some((one) => target.mounts.includes(one)));
     const copy = source && wantedDataOf(choice, source, target);
     const stays = (reason: string): void => void staying.push(`${nameOf(target)}: ${reason}`);
+    if (source === undefined && hasOnlySentFiles(state, target)) continue;
+    if (source?.volume !== undefined && hasSentFiles(source.volume))
+      warnings.push(`${nameOf(target)} gets all files of ${nameOf(source)}, also those that were deployed to ${from}`);
     if (source === undefined) warnings.push(`${nameOf(target)} stays as it is: ${noPartner(from, target.mounts)}`);
     else if (second !== undefined) stays(`both ${nameOf(source)} and ${nameOf(second)} have its place in ${from}`);
     else if (copy === undefined) stays(`the backup lacks ${nameOf(source)}`);
@@ -111,7 +136,7 @@ function mountsOf(state: State, stack: string, data: ClusterData): readonly stri
   return data.services
     .filter((service) => service.stack === stack)
     .flatMap((service) =>
-      pathsOf(state, service, data).map((path) => `${service.name.slice(stack.length + 1)}${slot}:${plainPath(path)}`),
+      pathsOf(state, service, data).map((path) => `${service.name.slice(stack.length + 1)}${slot}:${path}`),
     );
 }
 
@@ -120,7 +145,9 @@ function pathsOf(state: State, service: Service, { kind, name, source, volume }:
   return specOf(state, service).template.container.mounts.flatMap((mount) => {
     const isVolume = mount.kind === "volume" && volume !== undefined && mount.volume === declaredVolumeName(volume);
     const isFolder = mount.kind === "bind" && kind === "host_folder" && plainPath(mount.source) === source;
-    return isVolume || isFolder ? mount.target : [];
+    // Another part of a volume, or a file with another name, would not be found in the copy.
+    if (isVolume && mount.subpath !== undefined) return `${plainPath(mount.target)} (${mount.subpath})`;
+    return isVolume || isFolder ? plainPath(mount.target) : [];
   });
 }
 

@@ -5,6 +5,8 @@ import { EXIT } from "#cli/base/exit-codes.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
 import { dataRollbackOf } from "#core/facts/cluster/data-rollbacks.ts";
 import { deploymentsOf } from "#core/facts/cluster/deployments.ts";
+import { volumeByName } from "#core/model/world.ts";
+import { mapCurrent } from "#core/volumes/copy-list.ts";
 import { serve } from "#test/api/serving.ts";
 import type { HarnessOptions } from "#test/cli/harness.ts";
 import { localFolder } from "#test/cli/local-project.ts";
@@ -60,6 +62,7 @@ async function setUp(
   };
   const deploy = async (name: string, services: object, flags = "") => {
     const folder = name === "shop" ? { cwd, write } : localFolder({});
+    for (const path of ["conf/app.ini", "uploads/README"]) folder.write(path, name);
     folder.write("compose.yaml", JSON.stringify({ name, services, volumes: { db: {}, files: {} } }));
     return await davit(`deploy${flags}`, { cwd: folder.cwd });
   };
@@ -243,6 +246,46 @@ describe.each([
       { code: 0 },
       ["staging_db", "staging_migrate", "exit 0", "staging_web"],
     ]);
+  });
+});
+
+describe("folders of the project", () => {
+  const services = () => shopServices("v1", on("n2", "./conf:/conf", "./uploads:/uploads"));
+  /** Records that no task has written to these volumes. */
+  const markUnwritten = ({ state }: BackedUpCluster, ...names: string[]): void => {
+    for (const { id } of names.map((name) => volumeByName(state, name) ?? expect.fail(name)))
+      state.volumePin.set(
+        id,
+        mapCurrent(state.volumePin.get(id) ?? expect.fail(id), () => ({ content: "sent" })),
+      );
+  };
+  const plan = async ({ client }: Awaited<ReturnType<typeof setUp>>, name: string) => {
+    const { rollback, warnings } = await client("POST /v1/stacks/{name}/restore", {
+      name,
+      body: { fromStack: "shop" },
+      dryRun: true,
+    });
+    return [rollback.items.map((item) => item.name), warnings];
+  };
+
+  test("configuration stays staging's own, and a folder that production writes to is copied", async () => {
+    const shop = await setUp(services);
+    await shop.deploy("staging", services());
+    markUnwritten(shop.model, "shop_conf", "staging_conf", "staging_uploads");
+    expect(await plan(shop, "staging")).toEqual([
+      ["staging_db", "staging_uploads"],
+      [expect.stringContaining("also those that were deployed to shop")],
+    ]);
+  });
+
+  test("a folder without writes stays, unless its stack was deployed anew since the backup", async () => {
+    const shop = await setUp(services);
+    markUnwritten(shop.model, "shop_conf");
+    expect(await plan(shop, "shop")).toEqual([["shop_db", "shop_uploads"], []]);
+    await shop.davit("down --yes");
+    await shop.deploy("shop", services(), " --yes");
+    markUnwritten(shop.model, "shop_conf", "shop_uploads");
+    expect((await plan(shop, "shop"))[0]).toContain("shop_uploads");
   });
 });
 
