@@ -73,7 +73,7 @@ $files = array_values(array_diff(scandir($folder), ['.', '..']));
 echo json_encode(['version' => 1, 'rows' => array_map('intval', $rows), 'files' => array_map('intval', $files)]);`;
 
 const NGINX = `server { listen 80; root /var/www/html; index index.php;
-  location = /upload { include fastcgi_params; fastcgi_param SCRIPT_FILENAME /upload.php; fastcgi_pass app:9000; }
+  location = /upload { root /; rewrite ^ /upload.php break; include fastcgi.conf; fastcgi_pass app:9000; }
   location ~ \\.php$ { include fastcgi.conf; fastcgi_pass app:9000; } }`;
 
 /** MariaDB keeps its data in a folder of the project, on another node than the uploads. */
