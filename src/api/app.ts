@@ -34,6 +34,7 @@ import { dataRollbackHandlers } from "./handlers/services/data-rollbacks.ts";
 import { jobHandlers } from "./handlers/services/jobs.ts";
 import { rolloutHandlers } from "./handlers/services/rollouts.ts";
 import { serviceHandlers } from "./handlers/services/services.ts";
+import { stackExportHandlers } from "./handlers/services/stack-export.ts";
 import { stackRestoreHandlers } from "./handlers/services/stack-restores.ts";
 import { stackHandlers } from "./handlers/services/stacks.ts";
 import { taskStreamHandlers } from "./handlers/services/task-streams.ts";
@@ -122,6 +123,7 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
     ...ipv6Handlers(deps),
     ...limitHandlers(deps),
     ...stackHandlers(deps),
+    ...stackExportHandlers(deps),
     ...dataRollbackHandlers(deps),
     ...stackRestoreHandlers(deps),
     ...accessHandlers(deps),

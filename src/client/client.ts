@@ -202,8 +202,11 @@ function streamMethods(transport: Transport) {
   return {
     openapi: () => transport.json({ method: "GET", path: "/v1/openapi.json" }) as Promise<Record<string, unknown>>,
     backup: () => transport.bytes({ method: "GET", path: "/v1/backup", timeoutMs: BACKUP_TIMEOUT_MS }),
-    exportVolume: (ref, query) =>
-      streamVolumeExport(transport, ref, pathOf("/v1/volumes/{ref}/data", { ref, ...query })),
+    exportVolume: (ref, query) => streamArchive(transport, ref, pathOf("/v1/volumes/{ref}/data", { ref, ...query })),
+    exportStackImage: (name, reference) =>
+      streamArchive(transport, reference, pathOf("/v1/stacks/{name}/export/image", { name, reference })),
+    exportStackData: (name, query) =>
+      streamArchive(transport, query.data, pathOf("/v1/stacks/{name}/export/data", { name, ...query })),
     importVolume: (ref, query, archive) => {
       const path = pathOf("/v1/volumes/{ref}/data", { ref, ...query });
       return transport.json({ method: "PUT", path, archive }) as Promise<VolumeView>;
@@ -225,7 +228,7 @@ function streamMethods(transport: Transport) {
   } satisfies Partial<DavitClient>;
 }
 
-async function* streamVolumeExport(transport: Transport, ref: string, path: string): AsyncGenerator<Uint8Array> {
+async function* streamArchive(transport: Transport, ref: string, path: string): AsyncGenerator<Uint8Array> {
   const message = await transport.stream({ method: "GET", path, timeoutMs: EXPORT_TIMEOUT_MS });
   yield* validateTarStream(`export ${ref}`, message as AsyncIterable<Uint8Array>);
 }

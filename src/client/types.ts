@@ -61,6 +61,9 @@ export interface DavitClient extends CallRoute {
   removeStandby(ref: string, onProgress: (progress: JoinProgress) => void): Promise<NodeView>;
   /** Streams the data of a volume as a tar archive. Throws if the archive is truncated. */
   exportVolume(ref: string, query: { readonly node?: string }): AsyncIterable<Uint8Array>;
+  /** Like `exportVolume`, for a stored image or an item of data that the export of a stack lists. */
+  exportStackImage(name: string, reference: string): AsyncIterable<Uint8Array>;
+  exportStackData(name: string, query: { readonly data: string; readonly node: string }): AsyncIterable<Uint8Array>;
   /**
    * Resolves when the whole archive is uploaded. The volume's `transfer` field stays set until the data is in place.
    */

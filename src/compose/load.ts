@@ -2,6 +2,7 @@
 // function, so the rest is pure.
 
 import { posix } from "node:path";
+import { MAX_COMPOSE_FILE_BYTES } from "#contract/base/constants.ts";
 import { MAX_SERVICES } from "#core/commands/checks/check-spec.ts";
 import type { NextRunTime } from "#core/model/services/job.ts";
 import type { NetworkSpec, ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
@@ -9,6 +10,7 @@ import { isStackName, STACK_NAME_RULE } from "#core/model/services/stack-name.ts
 import type { PackedFolder } from "#core/model/volumes/stored-folder.ts";
 import { ComposeTreeAssembler, type Project, type SourceFile } from "./assemble.ts";
 import { reportedProblems, reportedWarnings } from "./diagnostics.ts";
+import { type KeptFileInput, keptFileOf } from "./kept-file.ts";
 import { KNOWN_KEYS } from "./keys/table.ts";
 import { profilesOf } from "./profiles.ts";
 import { AnonymousVolumes } from "./resources/anonymous-volumes.ts";
@@ -60,6 +62,8 @@ export type LoadInput = {
    * reported as a problem.
    */
   readonly findBundle?: FindBundle;
+  /** Adds `composeFile` to the stack, which only a deployment needs. */
+  readonly keepsFile?: boolean;
 };
 
 export type LoadResult = {
@@ -126,12 +130,22 @@ export function loadStack(input: LoadInput): LoadResult {
   const { stack, folders, ...writable } = readStack(reader, stackInput, project, merged, name, activeServices, secrets);
   const buildContext = { ...context, declaredSecrets: get(merged, "secrets") };
   const builds = activeServices.flatMap(([key, map]) => readBuild(buildContext, name, key, map) ?? []);
+  const kept =
+    input.keepsFile === true && keepFile(reader, merged, { ...context, name, read: input.read, secretFiles });
   return {
-    ...toResult(reader, causes, merged, stack),
+    ...toResult(reader, causes, merged, { ...stack, ...kept }),
     ...writable,
     ...(contextName === undefined ? {} : { contextName }),
     ...(reader.problems.length > 0 ? {} : { builds, folders, secrets: secrets.usedSources }),
   };
+}
+
+function keepFile(reader: ComposeReader, merged: MapNode, input: KeptFileInput): Pick<StackSpec, "composeFile"> {
+  const composeFile = keptFileOf(merged, input);
+  if (composeFile !== undefined) return { composeFile };
+  const message = `the merged file is larger than ${MAX_COMPOSE_FILE_BYTES / 1_048_576} MiB, so the cluster does not keep it for \`davit export --compose\``;
+  reader.reportWarning(merged.at, "", message);
+  return {};
 }
 
 /**

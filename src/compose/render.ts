@@ -4,12 +4,14 @@
 import { Document, type Node, Pair, Scalar, stringify, YAMLMap, YAMLSeq } from "yaml";
 import {
   type ComposeNode,
+  escapeDollars,
   get,
   type MapNode,
   type Origin,
   type SourceLocation,
   textNode,
   withEntry,
+  withoutEntry,
   nonNull,
 } from "./tree/node.ts";
 
@@ -19,8 +21,36 @@ const YAML_1_1_COMPAT = { compat: "yaml-1.1" } as const;
 
 /** Renders a merged file as YAML. The stack name `name` is added if the file has none. */
 export function renderCompose(merged: MapNode, name: string): string {
-  const settings = { ...YAML_1_1_COMPAT, lineWidth: 0, aliasDuplicateObjects: false };
-  return escapeControlCharacters(stringify(toPlainValue(withName(merged, name)), settings));
+  return renderYaml(toPlainValue(withName(merged, name)));
+}
+
+/** Like `renderCompose`, with the variables as they were written. The stack's name replaces that of the file. */
+export function renderComposeTemplate(merged: MapNode, name: string): string {
+  return renderYaml({ name, ...(toTemplateValue(withoutEntry(merged, "name")) as object) });
+}
+
+/** Renders plain data whose dollar signs are already as they must be. */
+export function renderYaml(value: unknown): string {
+  return escapeControlCharacters(stringify(value, { ...YAML_1_1_COMPAT, lineWidth: 0, aliasDuplicateObjects: false }));
+}
+
+function toTemplateValue(node: ComposeNode, key = ""): unknown {
+  if (node.kind === "list") return node.items.map((item) => toTemplateValue(item));
+  if (node.kind === "scalar") {
+    const { origin, value, text } = node;
+    return origin === undefined || value === null ? toYamlScalar(value, text) : (origin.template ?? origin.sourceText);
+  }
+  const entries = [...node.entries].map(([name, entry]) => [name, entry.node] as const);
+  const scalars = entries.flatMap(([name, one]) => (one.kind === "scalar" ? { name, ...one } : []));
+  if (scalars.length === entries.length && scalars.some(({ origin }) => origin?.needsList))
+    return scalars.map(({ name, ...one }) =>
+      one.origin?.needsList
+        ? one.origin.sourceText
+        : escapeDollars(name) + (one.value === null ? "" : `=${String(toTemplateValue(one))}`),
+    );
+  // Merging makes a mapping of a list, and Docker Compose accepts none without conditions.
+  const empty = key === "depends_on" ? { condition: "service_started" } : null;
+  return Object.fromEntries(entries.map(([name, one]) => [name, toTemplateValue(one, name) ?? empty]));
 }
 
 /** Renders plain data as a Compose file. Loading the file gives each text unchanged. */
@@ -66,12 +96,9 @@ function toPlainValue(node: ComposeNode): unknown {
   }
 }
 
-/**
- * Doubles each dollar sign so that reloading does not interpolate it. Numbers such as 1.10 and 012 become strings to
- * keep their spelling.
- */
+/** Numbers such as 1.10 and 012 become strings to keep their spelling. */
 function toYamlScalar(value: string | number | boolean | null, text: string): string | number | boolean | null {
-  if (typeof value === "string") return value.replaceAll("$", "$$$$");
+  if (typeof value === "string") return escapeDollars(value);
   return value === null || String(value) === text ? value : text;
 }
 

@@ -3,7 +3,7 @@
 import { isServerlessFunction } from "#core/model/functions/function.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import type { Environment } from "./tree/interpolate.ts";
-import { type ComposeNode, get, mapAt, type MapNode, type ScalarNode, withoutEntry } from "./tree/node.ts";
+import { type ComposeNode, get, mapAt, type MapNode, type ScalarNode, scalarsOf, withoutEntry } from "./tree/node.ts";
 
 export function usedVariables(merged: MapNode, services: readonly ServiceSpec[]): ReadonlySet<string> {
   return new Set([
@@ -85,9 +85,4 @@ function hasName(environment: ComposeNode | undefined, name: string): boolean {
 function variablesWithoutDefault({ text, origin }: ScalarNode): readonly string[] {
   if (origin === undefined) return [];
   return /^(\w+=)?$/.test(text) ? Object.keys(origin.variables) : origin.missing;
-}
-
-function scalarsOf(node: ComposeNode): readonly ScalarNode[] {
-  if (node.kind === "scalar") return [node];
-  return (node.kind === "list" ? node.items : [...node.entries.values()].map((entry) => entry.node)).flatMap(scalarsOf);
 }

@@ -26,6 +26,7 @@ import * as images from "./services/images.ts";
 import * as jobs from "./services/jobs.ts";
 import * as rollouts from "./services/rollouts.ts";
 import * as services from "./services/services.ts";
+import * as stackExport from "./services/stack-export.ts";
 import * as stackRestores from "./services/stack-restores.ts";
 import * as stacks from "./services/stacks.ts";
 import * as taskStreams from "./services/task-streams.ts";
@@ -47,6 +48,7 @@ const CONTRACT = {
   ...ipv6,
   ...limits,
   ...stacks,
+  ...stackExport,
   ...dataRollbacks,
   ...stackRestores,
   ...access,

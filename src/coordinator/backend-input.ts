@@ -66,6 +66,7 @@ export type BackendInput = ContextSources & {
   readonly links: AccessLinks;
   readonly shell: (node: Node) => Promise<HostCommands>;
   readonly encrypt: (text: string) => string;
+  readonly decrypt: (encrypted: string) => string;
   readonly encryptSecret: Backend["encryptSecret"];
   /** Maps a certificate's name to a stable number from 0 to 1, which spreads renewals over time. */
   readonly jitterOf: (name: string) => number;

@@ -8,6 +8,7 @@ import type { NodeId, TaskId, TokenId } from "#core/base/ids.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import type { CommandContext } from "#core/commands/base/command.ts";
 import { nodesListeningOn } from "#core/commands/network/published-ports.ts";
+import { describeExport } from "#core/commands/stacks/describe-export.ts";
 import { guarded } from "#core/confinement/guard.ts";
 import { isOfflineEdgeNode } from "#core/facts/nodes/nodes.ts";
 import { knownFilesOf } from "#core/facts/volumes/sent-files.ts";
@@ -74,6 +75,10 @@ export function createBackend(input: BackendInput): Backend {
     measurePeer: (id, peer, withStream) => input.calls.measurePeer(nodeOf(input, id), peer, withStream),
     encrypt: input.encrypt,
     encryptSecret: input.encryptSecret,
+    exportStack: (stack) =>
+      describeExport(queue.state, stack, ({ sealed }) =>
+        JSON.parse(Buffer.from(input.decrypt(sealed), "base64").toString()),
+      ),
     encryptCertificate: (...args) => encryptCertificate(input, ...args),
     renewalJitterOf: input.jitterOf,
     ...tokenUseCalls(input),
@@ -183,7 +188,8 @@ function volumeCalls(input: BackendInput) {
       const request = { volume: volume.name, known: knownFilesOf(input.queue.state, volume) };
       return (await input.volumeStore.checkFiles(nodeOf(input, id), request)).content === "written";
     },
-    readVolume: (id, volume) => input.volumes.exportArchive(nodeOf(input, id), volume),
+    readVolume: (id, { name, backup }) => input.volumes.exportArchive(nodeOf(input, id), name, backup?.pause !== false),
+    readStackData: (id, { source, mayPause }) => input.volumes.exportArchive(nodeOf(input, id), source, mayPause),
     // An upload has no record, so nothing else tells the cleanup of data that the node could not delete at once.
     receiveVolume: (id, ...upload) =>
       input.volumes.importArchive(nodeOf(input, id), ...upload).catch((error: unknown) => {

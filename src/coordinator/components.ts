@@ -125,13 +125,14 @@ type ComponentsInput = Awaited<ReturnType<typeof loadState>> & {
 
 /** Returns the dependencies that both the API and the host operations need. */
 function sharedDependencies({ adapters, options, secretKey, recoveryKey, blobs }: ComponentsInput): Adapters &
-  Pick<BackendInput, "hasDnsHook" | "encrypt" | "encryptSecret" | "blobs"> & {
+  Pick<BackendInput, "hasDnsHook" | "encrypt" | "decrypt" | "encryptSecret" | "blobs"> & {
     readonly defaultBackupPassword: Uint8Array;
     readonly recoveryKey: string;
   } {
   return {
     ...adapters,
     encrypt: (text) => encrypt(secretKey, text),
+    decrypt: (encrypted) => decrypt(secretKey, encrypted),
     hasDnsHook: options.acme.dnsHook !== undefined,
     encryptSecret: createSecretEncrypter(secretKey),
     defaultBackupPassword: deriveBackupPassword(secretKey),
@@ -185,7 +186,6 @@ export function createComponents(input: ComponentsInput) {
     coordinator,
     agentAuth,
     binaryFor: agentBinaryFor,
-    decrypt: decryptValue,
   });
   const { context } = coordinator;
   const isActingPrimary = (): boolean => input.pair.member.isActing;

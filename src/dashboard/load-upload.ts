@@ -35,6 +35,7 @@ export function loadUpload({ name, compose, variables, files }: ComposeUpload, n
     findBundle: () => ({ files: new Map(), problems: [{ message: NEEDS_PROGRAM_MESSAGE }], warnings: [] }),
     hash: (bytes) => createHash("sha256").update(bytes).digest("hex"),
     nextRunTime,
+    keepsFile: true,
     ...(name === "" ? {} : { name }),
   });
   const isNamed =

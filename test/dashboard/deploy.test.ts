@@ -109,3 +109,10 @@ test("one caller's uploads do not keep another caller's waiting", async () => {
   await Promise.all(["a", "a", "b"].map((caller) => load(upload, caller).then(() => order.push(caller))));
   expect(order).toEqual(["a", "b", "a"]);
 });
+
+test("a Compose file uploaded in the dashboard is kept for an export, without the values of its variables", async () => {
+  const { send, client } = await machine();
+  await send({ environment: { A: "${PASSWORD}" } }, {}, { ...NEW, variables: "PASSWORD=hunter2" });
+  const { files } = await client("GET /v1/stacks/{name}/export", { name: "shop" });
+  expect(files).toMatchObject([{ text: expect.stringContaining("A: ${PASSWORD}"), variables: ["PASSWORD"] }]);
+});

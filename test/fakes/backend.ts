@@ -363,7 +363,7 @@ class FakeCluster {
         findContinued: async (_oldNode, _currentNode, names) =>
           names.filter((name) => !this.changedOldCopies.includes(name)),
         sizes: async (node, names) => new Map(names.map((name) => [name, this.sizeOf(node.name, name)])),
-        exportArchive: async function* (this: void, node, { name }) {
+        exportArchive: async function* (this: void, node, name) {
           yield archives.get(`${node.name}/${name}`) ?? new Uint8Array(1_024);
           const failure = readFailure();
           if (failure !== undefined) throw failure;
@@ -490,6 +490,7 @@ export async function createTestBackend(
     blobs: new BlobStore(imagesFolder, async () => ({ ...disk, freeBytes: disk.freeBytes - bytesIn(imagesFolder) })),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),
     encrypt: (text) => encrypt(secretKey, text),
+    decrypt: (encrypted) => decrypt(secretKey, encrypted),
     encryptSecret: createSecretEncrypter(secretKey),
     jitterOf: createJitter(hasher),
     hasDnsHook: false,

@@ -101,6 +101,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
       world: () => coordinator.worldOf(queue.state),
     }),
     auditLog: refusals,
+    decrypt: opened,
     databases: { known: () => undefined, refresh: () => Promise.resolve() },
     backup: createBackupRunner({ snapshot, secretKey, queue, epochHistory, clock }),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),

@@ -16,7 +16,7 @@ export const SENTENCE_READERS: readonly string[] = [
   "src/docker-api/api.ts",
   // These read a marker that davit writes only for them.
   "src/cli/commands/swarm/import.ts",
-  "src/cli/commands/kubernetes/export-files.ts",
+  "src/cli/commands/export/manifest-files.ts",
   "src/core/autoscale/load.ts",
   "src/ssh/install/remove-host.ts",
   "src/ssh/shell/user-shell.ts",

@@ -13,6 +13,7 @@ import { withinLimits } from "#core/commands/access/limits.ts";
 import { truncateAuditEntry, type Command } from "#core/commands/base/command.ts";
 import {
   checkBackupAccess,
+  checkStackAccess,
   checkTaskAccess,
   checkVolumeAccess,
   confine,
@@ -161,6 +162,14 @@ function confinedActions(backend: Backend, confinement: Confinement) {
     listFiles: async (id, record, paths) => await backend.listFiles(id, volume(record), paths),
     hasWrites: async (id, record) => await backend.hasWrites(id, volume(record)),
     readVolume: (id, record) => backend.readVolume(id, volume(record)),
+    exportStack: (stack) => {
+      audited(() => checkStackAccess(confinement, backend.world().state, stack));
+      return backend.exportStack(stack);
+    },
+    readStackData: (id, data) => {
+      if (data.volume !== undefined) volume(data.volume);
+      return backend.readStackData(id, data);
+    },
     receiveVolume: async (id, record, ...rest) => await backend.receiveVolume(id, volume(record), ...rest),
     readSnapshotFiles: (record, ...rest) => backend.readSnapshotFiles(volume(record, checkBackupAccess), ...rest),
     volumeSnapshots: async (record, ...rest) =>

@@ -16,6 +16,7 @@ import dangers from "../../../docs/dangers.md" with { type: "text" };
 import dashboard from "../../../docs/dashboard.md" with { type: "text" };
 import dockerCli from "../../../docs/docker-cli.md" with { type: "text" };
 import edge from "../../../docs/edge.md" with { type: "text" };
+import exporting from "../../../docs/export.md" with { type: "text" };
 import fromSwarm from "../../../docs/from-swarm.md" with { type: "text" };
 import functions from "../../../docs/functions.md" with { type: "text" };
 import images from "../../../docs/images.md" with { type: "text" };
@@ -69,6 +70,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     dashboard,
     "docker-cli": dockerCli,
     edge,
+    export: exporting,
     "from-swarm": fromSwarm,
     functions,
     images,

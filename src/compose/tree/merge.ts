@@ -2,7 +2,17 @@
 // (chapter 5). Mappings are merged, lists are appended, commands are replaced, and in some lists an item overrides a
 // matching earlier item. The key table, which describes all Compose keys, assigns a merge rule to each key. Pure.
 
-import { type ComposeNode, get, type ListNode, type MapEntry, type MapNode, canonicalForm, textNode } from "./node.ts";
+import {
+  type ComposeNode,
+  get,
+  type ListNode,
+  type MapEntry,
+  type MapNode,
+  type Origin,
+  canonicalForm,
+  escapeDollars,
+  textNode,
+} from "./node.ts";
 import { parsePortText } from "./port-text.ts";
 
 type Rule =
@@ -171,9 +181,19 @@ function asMap(node: ComposeNode, separator: RegExp): MapNode | undefined {
       splitIndex === -1
         ? ({ kind: "scalar", at: item.at, value: null, text: "" } as const)
         : textNode(item.text.slice(splitIndex + 1), item.at);
-    entries.set(key, { keyAt: item.at, node: item.origin === undefined ? value : { ...value, origin: item.origin } });
+    const origin =
+      item.origin &&
+      originOfValue(item.origin, splitIndex === -1 ? key : item.text.slice(0, splitIndex + 1), value.text);
+    entries.set(key, { keyAt: item.at, node: origin === undefined ? value : { ...value, origin } });
   }
   return { kind: "map", at: node.at, entries };
+}
+
+/** `start` is the item's name with its separator. */
+function originOfValue(origin: Origin, start: string, value: string): Origin {
+  return /^[^$]+[=:]$/.test(start) && origin.sourceText.startsWith(start)
+    ? { ...origin, template: origin.sourceText.slice(start.length) }
+    : { ...origin, template: escapeDollars(value), needsList: true };
 }
 
 function isSameDriver(base: ComposeNode, override: ComposeNode): boolean {

@@ -14,6 +14,10 @@ export type Origin = {
   readonly variables: Readonly<Record<string, string>>;
   /** The variables that are not set and have no default. */
   readonly missing: readonly string[];
+  /** Set if merging has changed the value: the text with variables that gives the new one. */
+  readonly template?: string;
+  /** Set if the value was the list item NAME=value, and its name has a variable. Keys are not interpolated. */
+  readonly needsList?: true;
 };
 
 export type ScalarNode = {
@@ -77,6 +81,11 @@ export function textNode(text: string, at: SourceLocation): ScalarNode {
   return { kind: "scalar", at, value: text, text };
 }
 
+/** Doubles each dollar sign, so that loading does not interpolate it. */
+export function escapeDollars(text: string): string {
+  return text.replaceAll("$", "$$$$");
+}
+
 /** Returns the value of a key in a mapping. */
 export function get(map: MapNode | undefined, key: string): ComposeNode | undefined {
   return map?.entries.get(key)?.node;
@@ -103,6 +112,11 @@ export function withEntry(map: MapNode, key: string, node: ComposeNode): MapNode
 export function withoutEntry(map: MapNode, key: string): MapNode {
   if (!map.entries.has(key)) return map;
   return { ...map, entries: new Map([...map.entries].filter(([name]) => name !== key)) };
+}
+
+export function scalarsOf(node: ComposeNode): readonly ScalarNode[] {
+  if (node.kind === "scalar") return [node];
+  return (node.kind === "list" ? node.items : [...node.entries.values()].map((entry) => entry.node)).flatMap(scalarsOf);
 }
 
 /** Serializes a tree for comparison. The result does not depend on key order or source locations. */

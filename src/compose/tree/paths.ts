@@ -2,7 +2,16 @@
 // merged file are relative to the project directory. Pure: it does not access the disk.
 
 import { posix } from "node:path";
-import { type ComposeNode, get, type MapNode, textNode, withEntry, nonNull } from "./node.ts";
+import {
+  type ComposeNode,
+  escapeDollars,
+  get,
+  type MapNode,
+  type ScalarNode,
+  textNode,
+  withEntry,
+  nonNull,
+} from "./node.ts";
 
 /** Checks whether a path is relative to its Compose file: not absolute, not remote, and not starting with `~`. */
 export function isRelative(path: string): boolean {
@@ -95,14 +104,27 @@ function rebaseMount(item: ComposeNode, rebase: (node: ComposeNode) => ComposeNo
   if (splitIndex === -1) return item;
   const rebasedSource = rebase(textNode(item.text.slice(0, splitIndex), item.at));
   const text = `${rebasedSource.kind === "scalar" ? rebasedSource.text : ""}${item.text.slice(splitIndex)}`;
-  return { ...item, value: text, text };
+  return withPath(item, text);
+}
+
+/** The variables stay in the template, unless one of them has given the dots that the path starts with. */
+function withPath(node: ScalarNode, text: string): ScalarNode {
+  const { origin } = node;
+  if (origin === undefined) return { ...node, value: text, text };
+  const source = origin.template ?? origin.sourceText;
+  const [dots = ""] = /^(\.\.?\/)*/.exec(node.text) ?? [];
+  const rest = node.text.slice(dots.length);
+  const template =
+    source.startsWith(dots) && text.endsWith(rest)
+      ? escapeDollars(text.slice(0, text.length - rest.length)) + source.slice(dots.length)
+      : escapeDollars(text);
+  return { ...node, value: text, text, origin: { ...origin, template } };
 }
 
 function createRebaser(fromDir: string, toDir: string): (node: ComposeNode) => ComposeNode {
   return (node) => {
     if (node.kind !== "scalar" || node.value === null || !isRelative(node.text)) return node;
-    const text = rebasePath(node.text, fromDir, toDir);
-    return { ...node, value: text, text };
+    return withPath(node, rebasePath(node.text, fromDir, toDir));
   };
 }
 

@@ -273,3 +273,6 @@ export type DangerKind =
   | "ssh_keys_sent"
   /** `davit backup now` would write the cluster's keys to a file, and save no data. */
   | "keys_instead_of_data";
+
+/** The limit for the Compose file that a deployment keeps. The largest published files are under 100 KB. */
+export const MAX_COMPOSE_FILE_BYTES = 1024 * 1024;

@@ -482,6 +482,22 @@ export const stackInputsSchema = z.strictObject({
 /** What a stack was deployed from, besides its Compose files. It is recorded with `project`, and changes no service. */
 export type StackInputs = Infer<typeof stackInputsSchema>;
 
+export const composeFileSchema = z.strictObject({
+  /** The merged file, with its variables as they were written. */
+  text: z.string(),
+  /** The names of the variables that had a value. */
+  variables: z.array(z.string()),
+  /** The names of those that had several, from the env files of included files. */
+  conflictingVariables: z.array(z.string()),
+  /** The paths of the top-level configs, by their keys. */
+  configFiles: z.record(z.string(), z.string()),
+  /** The contents of the label files, by their paths. */
+  labelFiles: z.record(z.string(), z.string()),
+  /** The paths of the Compose files, env files and secrets. An export leaves them out, even from a mounted folder. */
+  privateFiles: z.array(z.string()),
+});
+export type ComposeFile = Infer<typeof composeFileSchema>;
+
 export const stackSpecSchema = z
   .strictObject({
     name: text,
@@ -500,6 +516,8 @@ export const stackSpecSchema = z
     /** Recorded for the stack, so that clients can tell two projects with the same folder name apart. */
     project: optional(stackProjectSchema),
     inputs: optional(stackInputsSchema),
+    /** Stored encrypted, for an export. It changes no service. */
+    composeFile: optional(composeFileSchema),
   })
   .openapi("StackSpec");
 export type StackSpec = Infer<typeof stackSpecSchema>;

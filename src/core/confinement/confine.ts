@@ -102,6 +102,12 @@ export function checkTaskAccess(confinement: Confinement, state: State, task: Ta
   throwIfAny(confinement, state, scope, [...stackViolations(state, scope), ...own]);
 }
 
+/** Throws `forbidden` unless the token may read the stack's Compose file, mounted files and images. */
+export function checkStackAccess(confinement: Confinement, state: State, stack: string): void {
+  const scope = scopeOf(confinement, state, stack);
+  throwIfAny(confinement, state, scope, stackViolations(state, scope));
+}
+
 /** Throws `forbidden` unless the token may read and write the volume's data. */
 export function checkVolumeAccess(confinement: Confinement, state: State, volume: Volume): void {
   const scope = scopeOf(confinement, state, volume.stack);

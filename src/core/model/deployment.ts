@@ -70,7 +70,12 @@ export type DeployedService = VersionRef & {
   readonly leaving?: Leaving;
   /** Set once the service is removed. */
   readonly lastRecord?: LastRecord;
+  /** Absent until the service is deployed with a Compose file. */
+  readonly origin?: ServiceOrigin;
 };
+
+/** `file` is the ID of the `SecretValue` that holds a Compose file. It has given the service this version and mode. */
+export type ServiceOrigin = { readonly file: string; readonly version: number; readonly mode: ServiceMode };
 
 /** The fields of a removed service with which it returns. */
 export type LastRecord = {

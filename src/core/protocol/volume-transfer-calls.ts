@@ -113,7 +113,7 @@ export type TransferOperations = {
    * may have written during the copy.
    */
   resumeUsers: { request: PausedContainers & { readonly volumes: readonly string[] }; result: null };
-  /** Outputs the volume's files as a tar archive. */
+  /** Outputs the files of a volume, or of a folder on the host, as a tar archive. */
   exportArchive: {
     request: { readonly volume: string; readonly mayPause?: boolean };
     /** `liveReason` says why the archive does not show one moment. Null if the agent has not tried. */

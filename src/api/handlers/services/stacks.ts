@@ -32,6 +32,7 @@ import { withImagePaths } from "../images/image-paths.ts";
 import { withExistingData } from "../volumes/existing-data.ts";
 import { withCurrentListeners } from "./current-listeners.ts";
 import { withSharedDatabases } from "./shared-databases.ts";
+import { encryptComposeFile } from "./stack-export.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -96,7 +97,8 @@ function deployHandler(
     if (body.name !== name)
       throw new DavitError("invalid_input", `cannot deploy ${name}: the specification names stack '${body.name}'`);
     requireStackAccess(deps, actor, "stack.deploy", name);
-    const { secrets = [], source, project: _project, inputs: _inputs, ...spec } = body;
+    const { secrets = [], source, project: _project, inputs: _inputs, composeFile: file, ...spec } = body;
+    const composeFile = file && encryptComposeFile(backend, name, file);
     const values = encryptSecrets(backend, `deploy ${name}`, secrets);
     const deploy =
       query.partial === true
@@ -111,7 +113,7 @@ function deployHandler(
         spec,
         lifetimeOf(query.expiresIn),
         withProject(body, query.partial === true, (state, context) =>
-          deploy(state, { ...context, source, incompleteImages, isDryRun }),
+          deploy(state, { ...context, source, composeFile, incompleteImages, isDryRun }),
         ),
       ),
     );

@@ -28,10 +28,10 @@ import { copyState, type State, type World } from "#core/model/world.ts";
 import type { DeletePreviousOptions } from "#core/protocol/volume-transfer-calls.ts";
 import { type ArchiveContents, validateTarStream } from "#core/volumes/tar-validation.ts";
 import type { Backend } from "../../backend/backend.ts";
+import { ARCHIVE_HEADERS, archiveResponse } from "../../server/archive-response.ts";
 import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
-import type { OpenStream } from "../../server/open-streams.ts";
 import { volumeView } from "../../views/volumes/volume-views.ts";
 import { prepareDeletionCheck, withCheck } from "./deletion-guard.ts";
 import { checkImagesForMove } from "./move-images.ts";
@@ -139,36 +139,26 @@ function createWorldBuilder(backend: Backend): (state: State) => World {
   return (state) => ({ ...backend.world(), state });
 }
 
-/** Responds only after the first bytes have arrived, so that an early failure becomes a normal error response. */
 async function exportVolume(
   deps: ApiDependencies,
   actor: Actor,
   location: VolumeLocation,
   isHeadRequest: boolean,
 ): Promise<Response> {
-  const { backend, nodeStreamLimits, streams } = deps;
+  const { backend, nodeStreamLimits } = deps;
   const { volume, node } = resolveDataSource(backend.world().state, {
     ...location,
     worldOf: createWorldBuilder(backend),
   });
   requireStackAccess(deps, actor, "volume.export", volume.stack);
-  const headers = { "content-type": "application/x-tar", "cache-control": "no-store" };
-  if (isHeadRequest) return new Response(null, { headers });
+  if (isHeadRequest) return new Response(null, { headers: ARCHIVE_HEADERS });
   await writeAuditEntry(deps, actor, "volume.export", volume.name, `from ${node.name}`);
-  const release = nodeStreamLimits.acquire(actor, node);
-  const chunks = readVolume(backend, node.id, volume);
-  try {
-    const first = await chunks.next();
-    const register = (end: OpenStream["end"]): (() => void) => {
-      const close = streams.open(actor, { end, bufferedBytes: () => 0 });
-      return () => (close(), release());
-    };
-    return new Response(toReadableStream(first, chunks, register), { headers });
-  } catch (error) {
-    release();
-    await chunks.return();
-    throw error;
-  }
+  return await archiveResponse(
+    deps,
+    actor,
+    readVolume(backend, node.id, volume),
+    nodeStreamLimits.acquire(actor, node),
+  );
 }
 
 /**
@@ -188,40 +178,6 @@ async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): As
     await record("volume.export_failed", `cannot export ${volume.name}: ${reasonOf(error)}`);
     throw error;
   }
-}
-
-/** `register` gets the function that ends the stream early, and returns a function to call when the stream ends. */
-function toReadableStream(
-  first: IteratorResult<Uint8Array, void>,
-  chunks: AsyncGenerator<Uint8Array, void>,
-  register: (end: OpenStream["end"]) => () => void,
-): ReadableStream<Uint8Array> {
-  let firstChunk: Promise<IteratorResult<Uint8Array, void>> | undefined = Promise.resolve(first);
-  let output: ReadableStreamDefaultController<Uint8Array> | undefined;
-  const onEnd = register((reason) => {
-    output?.error(reason);
-    onEnd();
-    chunks.return().catch(() => undefined);
-  });
-  return new ReadableStream<Uint8Array>({
-    start: (controller) => void (output = controller),
-    async pull(controller) {
-      try {
-        const { done, value } = await (firstChunk ?? chunks.next());
-        firstChunk = undefined;
-        if (done !== true) return controller.enqueue(value);
-        onEnd();
-        controller.close();
-      } catch (error) {
-        onEnd();
-        controller.error(error);
-      }
-    },
-    async cancel() {
-      onEnd();
-      await chunks.return();
-    },
-  });
 }
 
 type Upload = {

@@ -63,8 +63,10 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
     checkDeployArguments(flags, names);
     const context = withSharedReads(this);
     const findVolumes = createVolumeFinder(context, flags.forceRecreate && names.length === 0);
-    const compose = await readCompose(context, { ...flags, requestedServices: names }, (name, volumes) =>
-      readAhead(context, name, volumes).then(() => findVolumes(name)),
+    const compose = await readCompose(
+      context,
+      { ...flags, requestedServices: names, keepsFile: true },
+      (name, volumes) => readAhead(context, name, volumes).then(() => findVolumes(name)),
     );
     const selectedNames = flags.noDeps ? names : withAwaitedCompletions(compose, names);
     const selected = withOnlyServices(compose, selectedNames);

@@ -12,8 +12,9 @@ export async function withoutUnsupportedFields(client: DavitClient, spec: StackS
   if (supports(coordinator, "dangers")) return spec;
   throwIfOutdated(coordinator);
   const { composeFiles: _files, isNameGiven: _isGiven, ...inputs } = spec.inputs ?? {};
+  const { composeFile: _file, ...known } = spec;
   return {
-    ...withoutDefaultRestart(spec),
+    ...withoutDefaultRestart(known),
     ...(spec.inputs && { inputs }),
     ...(spec.source && { source: withoutBranch(spec.source) }),
   };

@@ -47,7 +47,7 @@ export type ComposeFlags = {
   readonly projectDirectory?: string;
 };
 /** Loading also activates the profiles of the services in `requestedServices`. */
-type LoadOptions = ComposeFlags & { readonly requestedServices?: readonly string[] };
+type LoadOptions = ComposeFlags & { readonly requestedServices?: readonly string[]; readonly keepsFile?: true };
 
 const DEFAULT_FILE_NAMES = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
 const OVERRIDE_FILE_NAMES = [
@@ -296,6 +296,7 @@ async function readInput(
     profiles,
     secretFiles: (envFiles ?? []).map((name) => resolve(context.cwd, name)),
     requestedServices: flags.requestedServices ?? [],
+    keepsFile: flags.keepsFile === true,
     read: readDiskFile,
     hash: hashBytes,
     nextRunTime: await context.loadNextRunTime(),

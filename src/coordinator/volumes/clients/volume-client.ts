@@ -19,8 +19,8 @@ export type VolumeClient = {
   readonly sizes: (node: Node, names: readonly string[]) => Promise<ReadonlyMap<string, number>>;
   /** Returns the given old copies that have not changed, and whose files the current data still mostly has. */
   readonly findContinued: (oldNode: Node, currentNode: Node, names: readonly string[]) => Promise<readonly string[]>;
-  /** Streams the data of a volume as a tar archive. Returns the reason if that may not show one moment. */
-  readonly exportArchive: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, string | void>;
+  /** Streams the data of a volume or a host's folder as a tar archive. Returns why that may not show one moment. */
+  readonly exportArchive: (node: Node, source: string, mayPause: boolean) => AsyncGenerator<Uint8Array, string | void>;
   readonly listFiles: (node: Node, volume: string, paths?: readonly string[]) => Promise<readonly ListedFile[]>;
   /**
    * Unpacks an archive into a temporary staging volume, which is deleted on failure. Resolves once all data is on disk.
@@ -83,7 +83,7 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     sizes: (node, names) => volumeSizes(shell(node), names),
     findContinued: (oldNode, currentNode, names) =>
       continuedOldCopies({ old: shell(oldNode), current: shell(currentNode) }, names),
-    exportArchive: (node, volume) => exportArchive(input, node, volume),
+    exportArchive: (...request) => exportArchive(input, ...request),
     importArchive: async (node, volume, archive, deletePrevious) => {
       const names = volumeAndStagingNames(volume);
       if (uploads.has(names.staging))
@@ -124,12 +124,12 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
 async function* exportArchive(
   { operations }: CopyTransports,
   node: Node,
-  { name, backup }: Volume,
+  source: string,
+  mayPause: boolean,
 ): AsyncGenerator<Uint8Array, string | void> {
-  const mayPause = backup?.pause !== false;
   let liveReason: string | undefined = "the volume has pause: false";
   async function* read(): AsyncGenerator<Uint8Array, void> {
-    const result = yield* operations.stream(node, "exportArchive", { volume: name, mayPause });
+    const result = yield* operations.stream(node, "exportArchive", { volume: source, mayPause });
     if (result !== null) ({ liveReason } = result);
   }
   yield* withholdEndUntilSuccess(read());

@@ -113,6 +113,7 @@ function stacksThatMayGrow(change: Change): readonly (string | undefined)[] {
   if (change.op !== "put") return [];
   const { kind, record } = change;
   if (kind === "serviceVersion") return [record.spec.stack];
+  if (kind === "deployment") return [record.stack];
   if (kind === "namedConfig") return [record.entry.stack];
   const hasStack =
     kind === "service" || kind === "volume" || kind === "network" || kind === "secret" || kind === "image";

@@ -4,7 +4,7 @@
 import type { StackInputs, VersionSource } from "#contract/services/service-spec.ts";
 import type { Danger } from "../../base/errors.ts";
 import type { IdSource, NodeId } from "../../base/ids.ts";
-import type { SecretSettings } from "../../model/access/secret.ts";
+import type { SecretSettings, SecretValue } from "../../model/access/secret.ts";
 import type { AuditDraft, Change, EventDraft, RecordKind, CurrentListener } from "../../model/records.ts";
 import type { NextRunTime } from "../../model/services/job.ts";
 import type { StackSpec } from "../../model/services/service-spec.ts";
@@ -34,6 +34,8 @@ export type CommandContext = {
   readonly person?: string | undefined;
   /** The Git commit that a deployment comes from. */
   readonly source?: VersionSource | undefined;
+  /** The encrypted Compose file of a deployment. */
+  readonly composeFile?: SecretValue | undefined;
   /** The images that a deployment has pushed to registries. */
   readonly builds?: StackInputs["builds"];
   /** True if the coordinator has a hook for ACME DNS challenges. */

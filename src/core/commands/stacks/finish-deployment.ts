@@ -3,6 +3,7 @@
 import { deepEqual } from "../../base/canonical.ts";
 import { servicesOfStack } from "../../facts/cluster/deployments.ts";
 import { currentRolloutOf, isInProgress } from "../../facts/services/rollouts.ts";
+import type { ServiceOrigin } from "../../model/deployment.ts";
 import type { Service } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
 import { removeNetworks } from "./deploy-networks.ts";
@@ -41,8 +42,23 @@ export function finishDeployment(
     removed,
     hasChanges: changed.length > 0,
     awaitedIds: new Set(awaited.map(({ id }) => id)),
+    origins: keepComposeFile(deploy, spec, listed),
   };
   changeSet.addChanges(deploymentChanges(state, stateSoFar(deploy), stack, context, details));
+}
+
+function keepComposeFile(
+  { state, context: { composeFile }, changeSet }: DeployContext,
+  spec: StackSpec,
+  listed: readonly Service[],
+): ReadonlyMap<string, ServiceOrigin> | undefined {
+  if (composeFile === undefined || listed.length === 0) return undefined;
+  if (!state.secretValue.has(composeFile.id))
+    changeSet.addChange({ op: "put", kind: "secretValue", record: composeFile });
+  const modes = new Map(spec.services.map(({ name, mode }) => [name, mode]));
+  return new Map(
+    listed.map(({ id, name, version, mode }) => [id, { file: composeFile.id, version, mode: modes.get(name) ?? mode }]),
+  );
 }
 
 /** Scaling, and the start of a stopped service, are no changes in this sense. */

@@ -9,14 +9,22 @@ import {
   type DeploymentDetails,
   differsFrom,
   historyChanges,
+  withNewest,
   withNewestEnded,
   withNext,
 } from "../../facts/stacks/deployment-history.ts";
 import { withLastRecords } from "../../facts/stacks/returning-service.ts";
+import type { ServiceOrigin } from "../../model/deployment.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import type { Change } from "../../model/records.ts";
 import { findCluster, type State } from "../../model/world.ts";
 import type { Command, CommandContext } from "../base/command.ts";
+
+/** `origins` has the services that were deployed from a Compose file, by their IDs. */
+type RecordOptions = DeploymentDetails & {
+  readonly hasChanges?: boolean;
+  readonly origins?: ReadonlyMap<string, ServiceOrigin> | undefined;
+};
 
 /** Records what a command does to stacks, unless it has done so itself. */
 export function recordDeployments<Result>(command: Command<Result>): Command<Result> {
@@ -64,7 +72,7 @@ export function deploymentChanges(
   after: State,
   stack: string,
   { nowMs, actor, person, source }: CommandContext,
-  { hasChanges = false, ...details }: DeploymentDetails & { readonly hasChanges?: boolean } = {},
+  { hasChanges = false, origins, ...details }: RecordOptions = {},
 ): readonly Change[] {
   const stored = deploymentsOf(before, stack);
   const services = servicesOfStack(after, stack);
@@ -74,12 +82,23 @@ export function deploymentChanges(
   const members = services.filter(({ leaving }) => leaving === undefined || details.isWhole !== true);
   // The file that davit has gone back to ends a failed deployment, although it changes nothing.
   const endsFailure = details.isWhole === true && newest?.services.some(({ returnedTo }) => returnedTo !== undefined);
-  if (!differsFrom(newest, members) && !hasChanges && endsFailure !== true) return historyChanges(stored, history);
+  if (!differsFrom(newest, members) && !hasChanges && endsFailure !== true)
+    return historyChanges(stored, withOrigins(history, origins));
   const author = {
     createdAtMs: nowMs,
     ...optionalField("createdBy", actor),
     ...optionalField("person", person),
     ...optionalField("source", source),
   };
-  return historyChanges(stored, withNext(after, stack, withNewestEnded(before, history), author, details));
+  const next = withNext(after, stack, withNewestEnded(before, history), author, details);
+  return historyChanges(stored, withOrigins(next, origins));
+}
+
+/** A file that changes no service is noted in the newest deployment, so it replaces no task and adds no record. */
+function withOrigins(history: History, origins: RecordOptions["origins"]): History {
+  if (origins === undefined) return history;
+  return withNewest(history, (newest) => ({
+    ...newest,
+    services: newest.services.map((one) => ({ ...one, ...optionalField("origin", origins.get(one.id)) })),
+  }));
 }

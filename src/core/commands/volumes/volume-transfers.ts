@@ -201,7 +201,7 @@ function checkCopyable(volume: Volume, prefix: string): void {
   });
 }
 
-function checkNodeCanCopy({ state, presence }: World, { id, name }: Node, prefix: string): void {
+export function checkNodeCanCopy({ state, presence }: World, { id, name }: Node, prefix: string): void {
   if (presence.get(id) !== "ready")
     throw new DavitError("unavailable", `${prefix}: ${name} does not answer`, { hint: "see `davit node ls`" });
   if (!hasOutdatedAgent(state, id)) return;

@@ -23,6 +23,7 @@ import { currentVersion } from "../services/current-version.ts";
 import { type TaskLookup, taskLookupOf } from "../services/task-lookup.ts";
 import { rollbackTarget, versionsOf } from "../services/versions.ts";
 import { changeResultOf } from "./change-result.ts";
+import { originOf } from "./service-origins.ts";
 
 export type Author = Pick<Deployment, "createdAtMs" | "createdBy" | "person" | "source">;
 
@@ -80,7 +81,8 @@ export function withNext(
     const fromVersion = entry && finalVersionOf(entry);
     const isChanged = (leaving === undefined && fromVersion !== version) || awaitedIds?.has(id) === true;
     const change = isChanged && { isChanged, ...optionalField("fromVersion", fromVersion) };
-    return { id, name, version, ...change, ...optionalField("leaving", leaving) };
+    const origin = optionalField("origin", originOf(history, { id, version }));
+    return { id, name, version, ...change, ...optionalField("leaving", leaving), ...origin };
   });
   const changed = members.filter(({ id, version }) =>
     services.some((one) => one.id === id && one.isChanged && one.fromVersion !== version),

@@ -17,11 +17,13 @@ import { type State, versionKey } from "../../model/world.ts";
 import { countNetworkRules, type RuleSource } from "../network/network-rules.ts";
 import { mainServiceOf } from "../services/sidecars.ts";
 import { usedConfigIds } from "../services/used-configs.ts";
+import { keptFileIdsOf } from "./service-origins.ts";
 
 /** The kinds of records that count. */
 type MeasuredKind =
   | "service"
   | "serviceVersion"
+  | "deployment"
   | "volume"
   | "network"
   | "secret"
@@ -31,7 +33,7 @@ type MeasuredKind =
   | "namedConfig";
 export type MeasuredState = Pick<State, MeasuredKind | "node">;
 
-/** `history` is the size of all stored versions with their configs and secrets, and of the records of images. */
+/** `history` is the size of all stored versions with their configs, secrets and Compose files, and of images' records. */
 export type StackSize = Readonly<Record<Exclude<LimitName, "uploads"> | "history", number>>;
 /** Selects stacks by name. Shared secrets, shared images and some volumes belong to no stack. */
 export type StackSelector = (stack: string | undefined) => boolean;
@@ -83,6 +85,7 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
       sum(versions, ({ spec }) => sizeOf(spec)) +
       sizeOfRecords(state.secretValue, secretValueIdsOf(versions.map(({ spec }) => spec.template.container))) +
       sizeOfRecords(state.configFile, configsOf(versions, [])) +
+      sizeOfRecords(state.secretValue, keptFileIdsOf(state, isSelected)) +
       images.length * IMAGE_RECORD_BYTES,
   };
 }

@@ -7,6 +7,7 @@ import type { ServiceId } from "../../base/ids.ts";
 import { oldestAppliedGeneration } from "../../facts/nodes/nodes.ts";
 import { hasReleasedResources } from "../../facts/services/tasks.ts";
 import { usedConfigIds } from "../../facts/services/used-configs.ts";
+import { keptFileIdsOf } from "../../facts/stacks/service-origins.ts";
 import { secretValueIdsOf } from "../../model/access/secret.ts";
 import { TASK_HISTORY_LIMIT, type Task } from "../../model/records.ts";
 import { namedConfigsOf } from "../../model/services/named-config.ts";
@@ -87,11 +88,11 @@ export function pruneConfigs(builder: PlanBuilder, state: State): void {
   if (ids.length > 0) builder.steps.push({ kind: "removeConfigs", ids });
 }
 
-/** Deletes secret values that are neither the current value of a secret nor used by a stored service version. */
+/** Deletes the encrypted values that no secret, no stored service version and no deployment has. */
 export function pruneSecrets(builder: PlanBuilder, state: State): void {
   if (state.secretValue.size === 0) return;
   const usedIds = secretValueIdsOf([...state.serviceVersion.values()].map(({ spec }) => spec.template.container));
-  const currentIds = new Set([...state.secret.values()].map(({ value }) => value));
+  const currentIds = new Set([...state.secret.values().map(({ value }) => value), ...keptFileIdsOf(state)]);
   const ids = [...state.secretValue.keys()].filter((id) => !usedIds.has(id) && !currentIds.has(id)).sort();
   if (ids.length > 0) builder.steps.push({ kind: "removeSecrets", ids });
 }

@@ -5,7 +5,6 @@ import * as fc from "fast-check";
 import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { runToCompletion } from "#coordinator/agent-client/volume-operations.ts";
 import { createVolumeClient, type VolumeClientInput } from "#coordinator/volumes/clients/volume-client.ts";
-import type { Volume } from "#core/model/records.ts";
 import { createSystemClock } from "#system/clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
 import type { OperationContext } from "#workers/agent/volumes/base/operation.ts";
@@ -222,10 +221,10 @@ test("a moment cannot be read after the coordinator has released it", async () =
 
 test("an export says whether it is crash-consistent", async () => {
   const client = createVolumeClient(localTransports(host) as VolumeClientInput);
-  const exportData = (backup?: object) => client.exportArchive(host.node, { name: "data", backup } as Volume);
+  const exportData = (mayPause = true) => client.exportArchive(host.node, "data", mayPause);
   write("head -c 30M /dev/urandom > film");
   expect(await runToCompletion(exportData())).toBeUndefined();
-  expect(await runToCompletion(exportData({ pause: false }))).toBe("the volume has pause: false");
+  expect(await runToCompletion(exportData(false))).toBe("the volume has pause: false");
   const begun = exportData();
   await begun.next();
   write("echo 2 > small");

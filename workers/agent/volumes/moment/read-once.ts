@@ -4,7 +4,7 @@
 import { MAX_PAUSES } from "#core/backups/moments.ts";
 import type { OperationContext } from "../base/operation.ts";
 import { runProgram } from "../base/program.ts";
-import { dataPathOf } from "../base/volume-access.ts";
+import { sourcePathOf } from "../base/volume-access.ts";
 import { startDeadline, withMoment } from "./capture.ts";
 import { describeChange } from "./file-states.ts";
 import { writersOf } from "./pause.ts";
@@ -43,7 +43,7 @@ async function wasWrittenRecently(context: OperationContext, volume: string): Pr
   if (!(await writersOf(context, [volume])).some(({ state }) => ["running", "paused"].includes(state))) return false;
   const found: Uint8Array[] = [];
   await runProgram(["find", ".", "-cmin", `-${RECENT_MINUTES}`, "-print", "-quit"], {
-    cwd: await dataPathOf(context, volume),
+    cwd: await sourcePathOf(context, volume),
     signal: context.signal,
     output: (bytes) => void found.push(bytes),
   });

@@ -11,7 +11,7 @@ import { checkIsPlainFolder } from "../base/plain-folder.ts";
 import { runProgramOrThrow, programError, runProgram } from "../base/program.ts";
 import { availableSpace, usedSpace } from "../base/space.ts";
 import { createStaging, discardStaging } from "../base/staging.ts";
-import { dataPathOf, isSpaceUsedUp, noSpaceError } from "../base/volume-access.ts";
+import { sourcePathOf, isSpaceUsedUp, noSpaceError } from "../base/volume-access.ts";
 import { readOnceAtOneMoment } from "../moment/read-once.ts";
 import { checkDeletable, checkUnused, deletePreviousData, fingerprintData } from "../store/previous-data.ts";
 import withoutUserNamesScript from "./without-user-names.sh" with { type: "text" };
@@ -36,7 +36,7 @@ const SPACE_CHECK_INTERVAL_BYTES = 1024 * 1024;
 const HIDE_USER_NAMES_ARGV = ["unshare", "--mount", "sh", "-c", withoutUserNamesScript, "davit-export"];
 
 export const exportArchive: VolumeOperation<"exportArchive"> = async (context, { volume, mayPause = false }) => {
-  const path = await dataPathOf(context, volume);
+  const path = await sourcePathOf(context, volume);
   const read = (mountNamespace?: string): Promise<void> => writeArchive(context, path, mountNamespace);
   return mayPause ? { liveReason: await readOnceAtOneMoment(context, volume, read) } : await read().then(() => null);
 };

@@ -71,7 +71,9 @@ describe("rejected exports", () => {
   test("`export` without a target format is rejected", async () => {
     const { code, stdout, stderr } = await run(folderWith());
     expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
-    expect(stderr).toBe("davit: the format of the export is missing\n  hint: run davit export --kubernetes\n");
+    expect(stderr).toBe(
+      "davit: the export needs one format, --compose or --kubernetes\n  hint: run davit export --compose --name STACK -o DIR, or davit export --kubernetes\n",
+    );
   });
 
   test("export --strict fails when a setting cannot be converted", async () => {

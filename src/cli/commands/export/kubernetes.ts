@@ -1,7 +1,6 @@
-// Defines `davit export --kubernetes`, which converts a stack to Kubernetes manifests and lists every setting that
+// Implements `davit export --kubernetes`, which converts a stack to Kubernetes manifests and lists every setting that
 // cannot be converted. Needs no coordinator and no cluster.
 
-import { buildCommand } from "@stricli/core";
 import { type ComposeNode, get, type MapNode } from "#compose/tree/node.ts";
 import { parsePortRange } from "#compose/values/values.ts";
 import { DavitError } from "#core/base/errors.ts";
@@ -14,19 +13,18 @@ import type {
   IngressRoute,
   PublishMode,
 } from "#kubernetes/base/manifest.ts";
-import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
-import { booleanFlag, parsedFlag, repeatableFlag, stringFlag } from "../../base/flags.ts";
-import { COMPOSE_FLAGS, type ComposeFlags, readCompose } from "../../operations/load/compose-files.ts";
+import { type CliContext, printInfo, printResult, printJson } from "../../base/context.ts";
+import { booleanFlag, parsedFlag, repeatableFlag } from "../../base/flags.ts";
+import { type ComposeFlags, readCompose } from "../../operations/load/compose-files.ts";
 
-type Flags = ComposeFlags & {
-  readonly kubernetes: boolean;
+export type KubernetesFlags = ComposeFlags & {
   readonly namespace?: string;
-  readonly publish: PublishMode;
+  readonly publish?: PublishMode;
   readonly ingressHost?: readonly IngressRoute[];
   readonly ingressClass?: string;
   readonly ingressTls?: string;
   readonly secretEnv?: readonly string[];
-  readonly volumeSize: string;
+  readonly volumeSize?: string;
   readonly storageClass?: string;
   readonly networkPolicies: boolean;
   readonly imagePullSecret?: readonly string[];
@@ -35,77 +33,61 @@ type Flags = ComposeFlags & {
   readonly json: boolean;
 };
 
-export const exportStack = buildCommand<Flags, [], CliContext>({
-  docs: {
-    brief: "convert a stack to Kubernetes manifests",
-    fullDescription:
-      "Converts a stack to Kubernetes manifests and prints them. Settings that cannot be converted are listed on standard error and at the top of the manifests. davit help kubernetes shows how each part of a stack is converted.",
-  },
-  parameters: {
-    aliases: { f: "file", o: "output" },
-    flags: {
-      ...COMPOSE_FLAGS,
-      kubernetes: booleanFlag("export to Kubernetes (required: there is no other format)"),
-      namespace: parsedFlag("NS", parseNamespace, "namespace of the resources"),
-      publish: {
-        kind: "enum",
-        values: ["load-balancer", "node-port", "cluster-ip"],
-        brief: "type of the Services for published ports",
-        default: "load-balancer",
-      },
-      ingressHost: {
-        kind: "parsed",
-        parse: parseRoute,
-        variadic: true,
-        optional: true,
-        brief: "add an Ingress rule from a host name to a service",
-        placeholder: "HOST=SERVICE[:PORT]",
-      },
-      ingressClass: parsedFlag("CLASS", parseKubernetesName, "class of the Ingress"),
-      ingressTls: parsedFlag("SECRET", parseKubernetesName, "Secret with the certificate of the host names"),
-      secretEnv: repeatableFlag("NAME", "put this environment variable into a Secret"),
-      volumeSize: {
-        kind: "parsed",
-        parse: parseSize,
-        brief: "size of each PersistentVolumeClaim",
-        placeholder: "SIZE",
-        default: "1Gi",
-      },
-      storageClass: parsedFlag("CLASS", parseKubernetesName, "storage class of the claims (default: the cluster's)"),
-      networkPolicies: booleanFlag("add NetworkPolicies that isolate services without a common network"),
-      imagePullSecret: {
-        kind: "parsed",
-        parse: parseKubernetesName,
-        variadic: true,
-        optional: true,
-        brief: "Secret with the login of a private registry",
-        placeholder: "SECRET",
-      },
-      output: stringFlag("DIR", "write one file per manifest to this directory"),
-      strict: booleanFlag("fail if anything cannot be converted"),
-      json: { ...JSON_FLAG, brief: "print {manifests, notes} as JSON" },
-    },
-  },
-  async func(flags) {
-    if (!flags.kubernetes)
-      throw new DavitError("invalid_input", "the format of the export is missing", {
-        hint: "run `davit export --kubernetes`",
-      });
-    const { stack, merged } = await readCompose(this, flags);
-    const { exportStack: convertStack } = await import("#kubernetes/export.ts");
-    const result = convertStack(stack, toExportOptions(flags, stack, merged));
-    if (flags.strict) throwIfIncomplete(stack, result);
-    await outputManifests(this, flags, result);
-  },
-});
+const DEFAULT_PUBLISH_MODE = "load-balancer";
+const DEFAULT_VOLUME_SIZE = "1Gi";
 
-async function outputManifests(context: CliContext, flags: Flags, { manifests, notes }: ExportResult): Promise<void> {
+export const KUBERNETES_FLAGS = {
+  namespace: parsedFlag("NS", parseNamespace, "namespace of the resources"),
+  publish: {
+    kind: "enum",
+    values: ["load-balancer", "node-port", "cluster-ip"],
+    brief: `type of the Services for published ports (default: ${DEFAULT_PUBLISH_MODE})`,
+    optional: true,
+  },
+  ingressHost: {
+    kind: "parsed",
+    parse: parseRoute,
+    variadic: true,
+    optional: true,
+    brief: "add an Ingress rule from a host name to a service",
+    placeholder: "HOST=SERVICE[:PORT]",
+  },
+  ingressClass: parsedFlag("CLASS", parseKubernetesName, "class of the Ingress"),
+  ingressTls: parsedFlag("SECRET", parseKubernetesName, "Secret with the certificate of the host names"),
+  secretEnv: repeatableFlag("NAME", "put this environment variable into a Secret"),
+  volumeSize: parsedFlag("SIZE", parseSize, `size of each PersistentVolumeClaim (default: ${DEFAULT_VOLUME_SIZE})`),
+  storageClass: parsedFlag("CLASS", parseKubernetesName, "storage class of the claims (default: the cluster's)"),
+  networkPolicies: booleanFlag("add NetworkPolicies that isolate services without a common network"),
+  imagePullSecret: {
+    kind: "parsed",
+    parse: parseKubernetesName,
+    variadic: true,
+    optional: true,
+    brief: "Secret with the login of a private registry",
+    placeholder: "SECRET",
+  },
+  strict: booleanFlag("fail if anything cannot be converted"),
+} as const;
+
+export async function exportToKubernetes(context: CliContext, flags: KubernetesFlags): Promise<void> {
+  const { stack, merged } = await readCompose(context, flags);
+  const { exportStack: convertStack } = await import("#kubernetes/export.ts");
+  const result = convertStack(stack, toExportOptions(flags, stack, merged));
+  if (flags.strict) throwIfIncomplete(stack, result);
+  await outputManifests(context, flags, result);
+}
+
+async function outputManifests(
+  context: CliContext,
+  flags: KubernetesFlags,
+  { manifests, notes }: ExportResult,
+): Promise<void> {
   const { formatManifests, formatNote } = await import("#kubernetes/print.ts");
   if (flags.json) return printJson(context, { manifests, notes });
   for (const conversionNote of notes) printInfo(context, `not converted: ${formatNote(conversionNote)}`);
   if (flags.output === undefined) context.process.stdout.write(formatManifests(manifests, notes));
   else {
-    const { writeManifests } = await import("./export-files.ts");
+    const { writeManifests } = await import("./manifest-files.ts");
     const { staleFiles: stale } = writeManifests(context.cwd, flags.output, manifests, notes);
     for (const name of stale)
       printInfo(
@@ -125,13 +107,13 @@ function throwIfIncomplete(stack: StackSpec, { notes }: ExportResult): void {
   });
 }
 
-function toExportOptions(flags: Flags, stack: StackSpec, merged: MapNode): ExportOptions {
+function toExportOptions(flags: KubernetesFlags, stack: StackSpec, merged: MapNode): ExportOptions {
   const {
     namespace,
-    publish,
+    publish = DEFAULT_PUBLISH_MODE,
     ingressClass,
     ingressTls: ingressTlsSecret,
-    volumeSize,
+    volumeSize = DEFAULT_VOLUME_SIZE,
     storageClass,
     networkPolicies,
   } = flags;
