@@ -220,7 +220,13 @@ async function serve(paths: AgentPaths): Promise<number> {
   );
   const volumeHost = { volumes, clock: core.clock, clusterId: config.clusterId };
   const trials = createTrials(components, volumeHost, paths);
-  const volumeOperationDeps = { ...paths, ...processControlsOf(components), ...volumeHost, trials };
+  const volumeOperationDeps = {
+    ...paths,
+    ...processControlsOf(components),
+    ...volumeHost,
+    trials,
+    nodeId: core.nodeId,
+  };
   const proxyGroupId = (): number | undefined => groupIdOf("haproxy");
   const httpContext = { core, engine, ingress, images, folders, volumes, ...stores, volumeOperationDeps, logArchive };
   const httpServer = await serveHttpApi(`${paths.runtimeDir}/agent.sock`, groupId, {

@@ -1,5 +1,5 @@
 // Runs the backups of the whole cluster. A run is stored with the stacks that it has finished, so it continues after a
-// restart. One step runs at a time: a stack, the index, or the monthly reading of all stored data.
+// restart. One step runs at a time: a stack, the index, or the daily reading of some stored data.
 
 import type { RunActivity, RunStep } from "#api/backend/cluster-backups.ts";
 import type { ClusterData } from "#core/backups/cluster/data.ts";
@@ -16,6 +16,7 @@ import {
   type StackPlan,
 } from "#core/commands/backups/cluster-run-plan.ts";
 import {
+  beginRepositoryVerification,
   finishRun,
   isVerificationDue,
   recordRepositoryVerified,
@@ -27,6 +28,7 @@ import type { CommandContext } from "#core/commands/base/command.ts";
 import { isRehearsal } from "#core/facts/cluster/rebuild.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { ClusterBackup, ClusterBackupRun, ListedSnapshot } from "#core/model/cluster/cluster-backup.ts";
+import { nodeSupports } from "#core/model/features.ts";
 import type { Node } from "#core/model/records.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { FailedAttempt, Job, JobControl, RetryPolicy, Slot } from "../controllers/work-queue.ts";
@@ -231,12 +233,16 @@ export class ClusterBackupController extends Controller {
   #startVerification(backup: ClusterBackup): void {
     const { queue, clock, worldOf } = this.context;
     const index = chooseIndexNode(worldOf(queue.state), backup.repository);
-    if (index.kind !== "proceed") return;
+    // An older agent would read all data each time.
+    if (index.kind !== "proceed" || !nodeSupports(queue.state, index.node.id, "partialChecks")) return;
     const record = (failure: string | undefined): Promise<unknown> =>
       queue.commit(recordRepositoryVerified(backup.repository, failure, clock.nowMs()));
     const verify = async ({ signal }: JobControl): Promise<undefined> => {
+      await queue.commit(beginRepositoryVerification(backup.repository, clock.nowMs()));
       const target = this.#targetOf(backup, index.node, INDEX_LABEL, signal);
-      await (await this.#input.client.open(target)).run("checkRepository", {});
+      await (
+        await this.#input.client.open(target)
+      ).run("checkRepository", { part: backup.verification.next?.part ?? 1 });
       signal.throwIfAborted();
       await record(undefined);
     };

@@ -2,7 +2,6 @@
 
 import type { ClusterBackupBackend, UpdateBackupBackend } from "#api/backend/cluster-backups.ts";
 import { clusterBackupOf, entriesOf, snapshotsOf } from "#core/backups/cluster/entries.ts";
-import { accessError } from "#core/backups/cluster/login.ts";
 import { INDEX_LABEL, neededSnapshots } from "#core/backups/cluster/repository.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { chooseIndexNode } from "#core/commands/backups/cluster-run-plan.ts";
@@ -15,6 +14,7 @@ import type { BackupTarget } from "../volumes/clients/repository-client.ts";
 import { listRepository } from "./client.ts";
 import { ClusterBackupController, type ClusterBackupInput } from "./cluster-backup-controller.ts";
 import { DataRollbackController, type DataRollbackInput } from "./data-rollback-controller.ts";
+import { prepareRepository } from "./prepare-repository.ts";
 import { RebuildController, type RebuildInput } from "./rebuild-controller.ts";
 import { UpdateBackupController } from "./update-backup-controller.ts";
 
@@ -45,16 +45,8 @@ export function createClusterBackups(
     ...updateBackendOf(updates),
     readFiles: (settings, label, request, signal) =>
       client.readFiles({ ...targetOf(settings, label), signal }, request),
-    prepareRepository: async (settings) => {
-      const target = targetOf(settings, INDEX_LABEL);
-      try {
-        if ((await listRepository(client, target)) === undefined)
-          await client.create(target, mainSiteNodes(queue.state));
-      } catch (error) {
-        if (!(error instanceof DavitError) || error.code !== "unavailable" || error.hint !== undefined) throw error;
-        throw accessError(settings.repository, target.node.name, error.message.replace(`${target.node.name}: `, ""));
-      }
-    },
+    prepareRepository: async (settings) =>
+      await prepareRepository(client, settings.repository, targetOf(settings, INDEX_LABEL), mainSiteNodes(queue.state)),
     newestSnapshots: async () => {
       const backup = clusterBackupOf(queue.state);
       const listed = (backup && (await listRepository(client, targetOf(backup, INDEX_LABEL)))) ?? [];

@@ -25,6 +25,8 @@ export const FIRST_PROTOCOL = {
   ingressFaults: 12,
   /** Agents copy a registry's image from each other when the registry fails. */
   imageCopies: 12,
+  /** Agents check one part of a repository. */
+  partialChecks: 12,
   /** The coordinator keeps the Compose file of a deployment, and agents export a host's folder like a volume. */
   stackExports: 12,
 } as const;

@@ -24,8 +24,8 @@ export type ClusterResticOperations = {
   loadStream: { input: { readonly snapshot: string }; result: null };
   /** Restores a snapshot to a place without files, and overwrites nothing. A repeat finishes an interrupted call. */
   restoreInPlace: { input: InPlaceRestore; result: "restored" | "occupied" };
-  /** Reads all stored data, and rejects if any is missing or damaged. */
-  checkRepository: { input: object; result: null };
+  /** Reads the stored data, or one of its CHECK_PARTS from 1 on. Rejects if any is missing or damaged. */
+  checkRepository: { input: { readonly part?: number }; result: null };
 };
 
 export type FolderSwap = DataSource & { readonly keepAs: string };
@@ -53,3 +53,6 @@ export const STREAM_FILE = "stream";
 export function isHostPath(source: string): boolean {
   return source.startsWith("/");
 }
+
+/** With one part a day, all data is read once a month, and a store's daily limit on downloads leaves room for restores. */
+export const CHECK_PARTS = 30;

@@ -128,8 +128,8 @@ export function describeResticFailure(errorOutput: string): string {
   const lastLines = lines.slice(-MAX_ERROR_LINES);
   // After damaged data, restic reports further errors for each file that it could not write.
   const damage = lastLines.some(indicatesRepositoryDamage) ? [] : (lines.findLast(indicatesRepositoryDamage) ?? []);
-  const advice = lines.some((line) => SFTP_WRITE_FAILURE.test(line)) ? "the repository's disk may be full" : [];
-  const cause = takesNoWrites(errorOutput) ? "the repository takes no writes, so its disk may be full" : advice;
+  const advice = ADVICE.find(([pattern]) => lines.some((line) => pattern.test(line)))?.[1] ?? [];
+  const cause = takesNoWrites(errorOutput) ? NO_WRITES_ADVICE : advice;
   return lockErrorLine ?? [cause, damage, lastLines].flat().join("; ");
 }
 
@@ -138,8 +138,21 @@ export function takesNoWrites(errorOutput: string): boolean {
   return errorOutput.includes("unable to create lock") && !errorOutput.includes("already locked");
 }
 
-/** Version 3 of SFTP has no code for a full disk, so OpenSSH reports a general failure. */
-const SFTP_WRITE_FAILURE = /Write: .*SSH_FX_FAILURE/;
+const NO_WRITES_ADVICE =
+  "the repository takes no writes, so its disk may be full or its quota reached: give it more space, which even the removal of old backups needs";
+
+const ADVICE: readonly (readonly [RegExp, string])[] = [
+  // Version 3 of SFTP has no code for a full disk, so OpenSSH reports a general failure.
+  [/Write: .*SSH_FX_FAILURE/, "the repository's disk may be full"],
+  [
+    /unsupported repository version/,
+    "this host's restic is too old for the repository: install restic 0.14 or newer as /usr/local/bin/restic",
+  ],
+  [
+    /LRemove .*security\.selinux/,
+    "restic 0.17 cannot restore this backup under SELinux: install restic 0.18 or newer as /usr/local/bin/restic",
+  ],
+];
 
 /** Matches the lines of a Go stack trace, which older versions print after some errors. */
 const STACK_LINE_PATTERN = /^(\S+\.(go|s):\d+|(github\.com|golang\.org|main|runtime)[./]\S+)$/;

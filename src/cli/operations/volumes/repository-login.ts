@@ -6,7 +6,7 @@ import { resolve } from "node:path";
 import type { RepositoryLogin } from "#contract/cluster/backups.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { parseRepository } from "#core/model/volumes/backup-repository.ts";
-import type { CliContext } from "../../base/context.ts";
+import { type CliContext, printInfo } from "../../base/context.ts";
 import { stringFlag } from "../../base/flags.ts";
 
 export const KEY_FILE_FLAG = stringFlag("FILE", "private SSH key, without a passphrase, for an SFTP repository");
@@ -36,7 +36,14 @@ export async function readRepositoryLogin(
         hint: "use lasting keys, and unset AWS_SESSION_TOKEN",
       },
     );
-  const region = env["AWS_DEFAULT_REGION"] || env["AWS_REGION"];
+  const variable = ["AWS_DEFAULT_REGION", "AWS_REGION"].find((name) => env[name]);
+  const region = variable && env[variable];
+  // A store refuses a wrong region with a bare status 400, and the shell's may be meant for another provider.
+  if (region)
+    printInfo(
+      context,
+      `using the region ${region} from ${variable}. If the store refuses the requests, unset that variable`,
+    );
   return { accessKeyId: accessKeyId.trim(), secretAccessKey: secretAccessKey.trim(), ...(region && { region }) };
 }
 

@@ -34,6 +34,11 @@ const CAUSES: readonly (readonly [RegExp, string, string])[] = [
     "the login may not create this folder",
     "check the path, or make the folder for this user. A path without a leading slash begins in the user's home",
   ],
+  [
+    /unsupported repository version/,
+    "its restic is too old for this repository",
+    "install restic 0.14 or newer there as /usr/local/bin/restic, then run the same command again",
+  ],
 ];
 
 /** `failure` is restic's message. */

@@ -4,6 +4,7 @@ import { clusterBackupOf, heldNote, snapshotsOf } from "../../backups/cluster/en
 import { byName } from "../../base/compare.ts";
 import type { ClusterBackup, SavedImage, StackBackup, StackEntry } from "../../model/cluster/cluster-backup.ts";
 import type { State } from "../../model/world.ts";
+import { CHECK_PARTS } from "../../protocol/cluster-backup-calls.ts";
 import { type CommandContext, type CommandOutcome, unchanged, type Update } from "../base/command.ts";
 import { dataByStack } from "./cluster-run-plan.ts";
 import { backupEvent, saveBackup } from "./cluster-settings.ts";
@@ -100,17 +101,41 @@ export function finishRun(ref: RunRef, { failure, warnings = [] }: RunResult, no
   });
 }
 
-const VERIFY_INTERVAL_MS = 30 * 86_400_000;
+const HOUR_MS = 3_600_000;
+/** Less than a day, because nightly runs differ in length. */
+const VERIFY_INTERVAL_MS = 20 * HOUR_MS;
+/** Rare runs must not hold the parts up for long. */
+const MAX_VERIFY_INTERVAL_MS = 48 * HOUR_MS;
+const MAX_UNFINISHED_VERIFICATIONS = 3;
 
-/** A failed verification is repeated after the next run. */
+/** One part is read a day, whatever the last result was. It follows a run, because the next run interrupts it. */
 export function isVerificationDue({ verification, lastRun }: ClusterBackup, nowMs: number): boolean {
-  if (lastRun === undefined || lastRun.failure !== undefined || lastRun.atMs <= verification.atMs) return false;
-  return verification.failure !== undefined || nowMs - verification.atMs >= VERIFY_INTERVAL_MS;
+  if (lastRun === undefined || lastRun.failure !== undefined) return false;
+  const triedAtMs = verification.next?.triedAtMs ?? verification.atMs;
+  return lastRun.atMs >= triedAtMs + VERIFY_INTERVAL_MS || nowMs >= triedAtMs + MAX_VERIFY_INTERVAL_MS;
 }
 
+/** Records the attempt first, so that one without a result is not repeated at once. */
+export function beginRepositoryVerification(repository: string, nowMs: number): Update {
+  return update({ repository }, (backup, state) => {
+    const { part = 1, unfinished = 0 } = backup.verification.next ?? {};
+    const interrupted = unfinished >= MAX_UNFINISHED_VERIFICATIONS && {
+      failure: `the last ${unfinished} attempts were interrupted. If the next backup always comes too soon, choose a schedule with longer pauses`,
+    };
+    const next = { part, triedAtMs: nowMs, unfinished: unfinished + 1 };
+    return saveBackup(state, { ...backup, verification: { ...backup.verification, ...interrupted, next } }, undefined);
+  });
+}
+
+/** A part that has failed is read again, so its failure stays in sight. */
 export function recordRepositoryVerified(repository: string, failure: string | undefined, nowMs: number): Update {
   return update({ repository }, (backup, state) => {
-    const verification = { atMs: nowMs, ...(failure === undefined ? { isDone: true as const } : { failure }) };
+    const { atMs, isDone, next: { part = 1, triedAtMs = nowMs } = {} } = backup.verification;
+    const next = { part: failure === undefined ? (part % CHECK_PARTS) + 1 : part, triedAtMs, unfinished: 0 };
+    const verification =
+      failure === undefined && part === CHECK_PARTS
+        ? { atMs: nowMs, isDone: true as const, next }
+        : { atMs, ...(isDone && { isDone }), ...(failure !== undefined && { failure }), next };
     return saveBackup(state, { ...backup, verification }, undefined);
   });
 }

@@ -155,7 +155,11 @@ export function requestBackup(isForced: boolean): Command<ClusterBackup> {
   return (state, { nowMs, newId }) => {
     checkIsNoRehearsal(state);
     const run = { id: newId(), requestedAtMs: nowMs, finishedStacks: [], ...(isForced && { isForced }) };
-    const backup = { ...requireBackup(state), run };
+    const current = requireBackup(state);
+    const { failure, next: { part = 1 } = {} } = current.verification;
+    // A user who has removed the cause need not wait a day for the next check.
+    const again = failure !== undefined && { next: { part, triedAtMs: 0, unfinished: 0 } };
+    const backup = { ...current, run, verification: { ...current.verification, ...again } };
     return saveBackup(state, backup, backup);
   };
 }

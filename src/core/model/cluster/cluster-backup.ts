@@ -85,7 +85,13 @@ export type ClusterBackup = RepositorySettings & {
     readonly warnings?: readonly string[];
   };
   /** When all stored data was last read, or else when the repository was set. */
-  readonly verification: { readonly atMs: number; readonly isDone?: true; readonly failure?: string };
+  readonly verification: {
+    readonly atMs: number;
+    readonly isDone?: true;
+    readonly failure?: string;
+    /** The part to read next, when the last attempt at any part began, and how many at this one have had no result. */
+    readonly next?: { readonly part: number; readonly triedAtMs: number; readonly unfinished: number };
+  };
   readonly stacks: readonly StackBackup[];
   /** The backups from before updates whose deployments were removed with their stack. */
   readonly ofRemovedStacks?: readonly {

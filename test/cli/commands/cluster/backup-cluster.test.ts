@@ -173,6 +173,12 @@ describe("the repository's login", () => {
     await expect(read(S3, undefined, { ...S3_KEYS, AWS_SESSION_TOKEN: "t" })).rejects.toThrow("would stop");
   });
 
+  test("names the variable from which it takes a region, because a store refuses a wrong one without a reason", async () => {
+    const cli = new Harness({ env: { ...S3_KEYS, AWS_REGION: "eu" } });
+    await readRepositoryLogin(cli.context(), S3, undefined);
+    expect(cli.stderr).toContain("using the region eu from AWS_REGION");
+  });
+
   test("is tried and replaced by --key-file alone", async () => {
     const { davit, model } = await serveShop();
     expect((await davit(`backup --to ${SFTP} --key-file key -y`, { cwd: folder })).code).toBe(0);

@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import { chooseIndexNode, dataByStack, isStillValid, planStack } from "#core/commands/backups/cluster-run-plan.ts";
 import {
+  beginRepositoryVerification,
   finishRun,
   isVerificationDue,
   prepareIndex,
@@ -11,7 +12,7 @@ import {
   recordStack,
   startDueRun,
 } from "#core/commands/backups/cluster-run-results.ts";
-import { requestBackup } from "#core/commands/backups/cluster-settings.ts";
+import { requestBackup, saveBackup } from "#core/commands/backups/cluster-settings.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { BackedUpCluster, composeStack, on, REPOSITORY } from "#test/fakes/backed-up-cluster.ts";
 
@@ -140,15 +141,53 @@ describe("the results of a run", () => {
   });
 });
 
-test("the repository is verified after 30 days, and a failed verification is repeated after the next run", () => {
+/** Makes a scheduled run every `hours`, and returns the parts whose check began. Without `end`, a check has no result. */
+function checkedParts(
+  cluster: BackedUpCluster,
+  { hours, days }: { readonly hours: number; readonly days: number },
+  end?: { readonly failure?: string },
+): readonly number[] {
+  const parts: number[] = [];
+  for (let hour = 1; hour <= 24 * days; hour++) {
+    cluster.nowMs += DAY_MS / 24;
+    if (hour % hours === 0) {
+      const run = { id: `run ${hour}`, requestedAtMs: cluster.nowMs, finishedStacks: [] };
+      cluster.apply((state) => saveBackup(state, { ...cluster.backup, run }, undefined));
+      cluster.repository.work();
+    }
+    if (!isVerificationDue(cluster.backup, cluster.nowMs)) continue;
+    cluster.apply(beginRepositoryVerification(REPOSITORY, cluster.nowMs));
+    parts.push(cluster.backup.verification.next?.part ?? 0);
+    if (end !== undefined) cluster.apply(recordRepositoryVerified(REPOSITORY, end.failure, cluster.nowMs));
+  }
+  return parts;
+}
+
+test("one part of the repository is read after each nightly run, and all of it in 30 days", () => {
   const cluster = shop();
-  const isDue = (): boolean => isVerificationDue(cluster.backup, cluster.nowMs);
-  cluster.nowMs += 29 * DAY_MS;
-  expect(isDue()).toBe(false);
-  cluster.nowMs += DAY_MS;
-  expect(isDue()).toBe(true);
-  cluster.apply(recordRepositoryVerified(REPOSITORY, "a pack is missing", cluster.nowMs));
-  expect(isDue()).toBe(false);
+  expect(checkedParts(cluster, { hours: 24, days: 29 }, {})).toEqual(Array.from({ length: 29 }, (_, day) => day + 1));
+  expect(cluster.backup.verification.isDone).toBeUndefined();
+  expect(checkedParts(cluster, { hours: 24, days: 2 }, {})).toEqual([30, 1]);
+  expect(cluster.backup.verification.isDone).toBe(true);
+});
+
+test("with weekly runs, the repository is read between them too", () => {
+  expect(checkedParts(shop(), { hours: 168, days: 5 }, {})).toEqual([1, 2]);
+});
+
+test("a part that fails is read again once a day, or after a run that a user asks for", () => {
+  const cluster = shop();
+  expect(checkedParts(cluster, { hours: 1, days: 2 }, { failure: "a pack is missing" })).toEqual([1, 1]);
+  expect(isVerificationDue(cluster.backup, cluster.nowMs)).toBe(false);
   cluster.backUp();
-  expect(isDue()).toBe(true);
+  expect(checkedParts(cluster, { hours: 1, days: 0.5 }, {})).toEqual([1]);
+  expect(cluster.backup.verification.failure).toBeUndefined();
+});
+
+test("a check that hourly runs always interrupt begins once a day, and is reported as failed", () => {
+  const cluster = shop();
+  expect(checkedParts(cluster, { hours: 1, days: 3 })).toEqual([1, 1, 1]);
+  expect(cluster.backup.verification.failure).toBeUndefined();
+  checkedParts(cluster, { hours: 1, days: 1 });
+  expect(cluster.backup.verification.failure).toContain("the last 3 attempts were interrupted");
 });

@@ -1,10 +1,12 @@
 // Lists and checks the repository of the whole cluster, and moves the coordinator's files into it and out of it. Reading
 // takes no lock, so that a rehearsal writes nothing to the repository.
 
+import { readdir, rm } from "node:fs/promises";
+import { join } from "node:path";
 import type { ListedSnapshot } from "#core/model/cluster/cluster-backup.ts";
-import { STREAM_FILE } from "#core/protocol/cluster-backup-calls.ts";
+import { CHECK_PARTS, STREAM_FILE } from "#core/protocol/cluster-backup-calls.ts";
 import { parseBackupSummary, parseRepositoryListing } from "#core/protocol/restic-output.ts";
-import { type Restic, resticError, type ResticHost } from "./restic.ts";
+import { cacheDirOf, type Restic, resticError, type ResticHost } from "./restic.ts";
 
 export async function listRepository(restic: Restic<ResticHost>): Promise<readonly ListedSnapshot[]> {
   const result = await restic.runWithRetryLimit(["snapshots", "--no-lock", "--json"]);
@@ -34,7 +36,15 @@ export async function loadStream(
   return null;
 }
 
-export async function checkRepository(restic: Restic): Promise<null> {
-  await restic.runOrThrow(["check", "--no-lock", "--read-data"]);
-  return null;
+/** A check that is killed leaves its temporary cache, which restic would remove only after 30 days. */
+export async function checkRepository(restic: Restic, { part }: { readonly part?: number }): Promise<null> {
+  const cache = cacheDirOf(restic.host);
+  const selection = part === undefined ? "--read-data" : `--read-data-subset=${part}/${CHECK_PARTS}`;
+  try {
+    await restic.runOrThrow(["check", "--no-lock", selection]);
+    return null;
+  } finally {
+    for (const name of await readdir(cache).catch(() => []))
+      if (name.startsWith("restic-check-cache-")) await rm(join(cache, name), { recursive: true, force: true });
+  }
 }

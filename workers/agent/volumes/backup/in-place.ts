@@ -22,7 +22,7 @@ import { applySqliteCopies } from "../moment/sqlite-copies.ts";
 import { removeFolder } from "../moment/work-folder.ts";
 import type { BackupOperationDeps } from "./backup-host.ts";
 import { type Restic, resticError } from "./restic.ts";
-import { sparseFlagsOf } from "./restore.ts";
+import { restoreFlagsOf } from "./restore.ts";
 
 const ARRIVAL_PREFIX = ".davit-restoring-";
 const PROGRESS_INTERVAL_MS = 2_000;
@@ -92,7 +92,7 @@ async function hasFiles(path: string): Promise<boolean> {
 async function download(restic: NodeRestic, { snapshot, isFile }: InPlaceRestore, arrival: string): Promise<void> {
   const [top, data] = [join(arrival, "snapshot"), join(arrival, "data")];
   await mkdir(top, { recursive: true, mode: 0o700 });
-  const args = ["restore", "--no-lock", snapshot, ...(await sparseFlagsOf(restic)), "--target", top];
+  const args = ["restore", "--no-lock", snapshot, ...(await restoreFlagsOf(restic)), "--target", top];
   const limit = { folder: arrival, isAtReserve, message: "the disk has no space for the data. Free some space there" };
   const result = await stopAtReserve(restic.host, limit, async ({ signal }) => {
     void reportProgress(restic.host, top, signal);

@@ -3,16 +3,19 @@
 
 import { isUtf8 } from "node:buffer";
 import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
+import { hostname } from "node:os";
 import { join } from "node:path";
 import { DavitError } from "#core/base/errors.ts";
 import { SSH_KEY_VARIABLE } from "#core/model/volumes/volume-backup.ts";
 import type { RepositoryAccess } from "#core/protocol/backup-calls.ts";
 import { describeResticFailure, isResticAtLeast, takesNoWrites } from "#core/protocol/restic-output.ts";
 import type { BackupOperationDeps, RunOptions, RunResult } from "./backup-host.ts";
+import connectSftpScript from "./connect-sftp.sh" with { type: "text" };
+import withHostNameScript from "./with-host-name.sh" with { type: "text" };
 import withPasswordScript from "./with-password.sh" with { type: "text" };
 
 /** A host that is not a node yet has only this. */
-export type ResticHost = Pick<BackupOperationDeps, "stateDir" | "runtimeDir" | "run">;
+export type ResticHost = Pick<BackupOperationDeps, "stateDir" | "runtimeDir" | "run" | "nodeId">;
 
 export type Restic<Host extends ResticHost = BackupOperationDeps> = {
   readonly host: Host;
@@ -52,12 +55,19 @@ export async function withRestic<Result, Host extends ResticHost>(
   const secretsDir = await createSecretsDir(host);
   try {
     const { wrapperArgv, env } = await provideSecrets(access, secretsDir);
-    const common = [...wrapperArgv, "restic", "--cache-dir", join(host.stateDir, "restic"), "--cleanup-cache"];
+    const common = [
+      ...ownHostNameArgv(host),
+      ...wrapperArgv,
+      "restic",
+      "--cache-dir",
+      cacheDirOf(host),
+      "--cleanup-cache",
+    ];
     // restic joins the repository's ID to the path of its cache without a check, so a forged ID could name any folder.
     const argv = [
       ...common,
       ...(access.isUntrusted === true ? ["--no-cache"] : []),
-      ...repositoryArgs(host, session, secretsDir),
+      ...(await repositoryArgs(host, session, secretsDir)),
     ];
     const run: Restic["run"] = (args, options) =>
       host.run([...argv, ...args], { signal, ...options, env: { ...env, ...options?.env } });
@@ -84,6 +94,17 @@ export async function withRestic<Result, Host extends ResticHost>(
   } finally {
     await rm(secretsDir, { recursive: true, force: true });
   }
+}
+
+export function cacheDirOf({ stateDir }: ResticHost): string {
+  return join(stateDir, "restic");
+}
+
+/** A host name has at most 64 characters. Its start tells a user whose lock it is. */
+function ownHostNameArgv({ nodeId }: ResticHost): readonly string[] {
+  if (nodeId === undefined) return [];
+  const name = `${hostname().slice(0, 30)}-${nodeId}`.slice(0, 64);
+  return ["unshare", "--uts", "sh", "-c", withHostNameScript, "davit-restic", name];
 }
 
 /** The number of retries at which `runWithRetryLimit` gives up. restic takes about half a minute to reach it. */
@@ -136,12 +157,20 @@ async function provideSecrets(
   return { wrapperArgv, env };
 }
 
-function repositoryArgs(host: ResticHost, session: ResticSession, secretsDir: string): readonly string[] {
+async function repositoryArgs(
+  host: ResticHost,
+  session: ResticSession,
+  secretsDir: string,
+): Promise<readonly string[]> {
   const { location, secrets } = session.access;
   if (location.kind === "direct") return ["--repo", location.url];
+  const repository = ["--repo", `sftp:davit:${location.path}`, "-o"];
+  if (location.kind === "peer") return [...repository, `sftp.command=${session.peerCommand ?? ""}`];
   const keyFile = SSH_KEY_VARIABLE in secrets ? join(secretsDir, "key") : undefined;
-  const command = location.kind === "peer" ? (session.peerCommand ?? "") : sshArgv(host, location, keyFile).join(" ");
-  return ["--repo", `sftp:davit:${location.path}`, "-o", `sftp.command=${command}`];
+  const script = join(secretsDir, "connect.sh");
+  await writeFile(script, connectSftpScript);
+  const answered = join(host.runtimeDir, `sftp-answered-${location.host}-${location.port}`);
+  return [...repository, `sftp.command=${["sh", script, answered, ...sshArgv(host, location, keyFile)].join(" ")}`];
 }
 
 /** The server's host key is trusted on first use and must match from then on. Without a key, ssh uses root's. */

@@ -8,7 +8,7 @@ import type { VolumeId } from "#core/base/ids.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import { trialName } from "#core/model/volumes/verification.ts";
 import type { RestoreRequest } from "#core/protocol/backup-calls.ts";
-import { formatTruncatedList } from "#core/protocol/restic-output.ts";
+import { formatTruncatedList, takesNoWrites } from "#core/protocol/restic-output.ts";
 import type { VerifyOptions, VerifyResult } from "#core/protocol/verify-calls.ts";
 import { checkNoUnmanagedContainers } from "../base/check-containers.ts";
 import { CLOCK_TICK_MS } from "../base/flush.ts";
@@ -19,11 +19,13 @@ import { dataPathOf } from "../base/volume-access.ts";
 import { walk } from "../base/walk.ts";
 import { applySqliteCopies } from "../moment/sqlite-copies.ts";
 import { checkDeletable, deletePreviousData } from "../store/previous-data.ts";
+import type { RunOptions, RunResult } from "./backup-host.ts";
 import { findDifferences } from "./compare.ts";
 import { type Restic, resticError } from "./restic.ts";
 
 /** restic 0.15 is the first version that can restore the holes of sparse files. */
 const FIRST_MINOR_VERSION_WITH_SPARSE = 15;
+const FIRST_MINOR_VERSION_WITH_XATTR_FILTER = 18;
 /** Matches restic's error for a snapshot in which the volume's folder is a link or a file. */
 const DATA_IS_NO_FOLDER = /error for \/_data: .*(file exists|is a directory|device or resource busy)/;
 const BLOCK_BYTES = 512;
@@ -85,22 +87,35 @@ async function verifyIn(
   }
 }
 
-export async function sparseFlagsOf(restic: Restic): Promise<readonly string[]> {
+/** restic would remove the SELinux label of each file whose backup has none, which SELinux forbids. */
+export async function restoreFlagsOf(restic: Restic): Promise<readonly string[]> {
+  if (await restic.isMinorVersionAtLeast(FIRST_MINOR_VERSION_WITH_XATTR_FILTER))
+    return ["--sparse", "--exclude-xattr=security.selinux"];
   return (await restic.isMinorVersionAtLeast(FIRST_MINOR_VERSION_WITH_SPARSE)) ? ["--sparse"] : [];
+}
+
+/**
+ * The lock keeps the snapshot from being removed meanwhile. A full repository cannot store a lock, but then nothing can
+ * be removed from it either.
+ */
+async function readSnapshot(restic: Restic, args: readonly string[], options: RunOptions): Promise<RunResult> {
+  const result = await restic.run(args, options);
+  if (result.exitCode === 0 || !takesNoWrites(result.stderrTail)) return result;
+  return await restic.run(args.toSpliced(2, 0, "--no-lock"), options);
 }
 
 type Purpose = "restore" | "verify";
 
 async function restoreInto(restic: Restic, request: RestoreRequest, path: string, purpose: Purpose): Promise<void> {
   const { id } = request.snapshot;
-  const sparseFlags = await sparseFlagsOf(restic);
-  const supportsSparseFiles = sparseFlags.length > 0;
+  const restoreFlags = await restoreFlagsOf(restic);
+  const supportsSparseFiles = restoreFlags.includes("--sparse");
   await ensureDiskSpace(restic, request, path, { purpose, supportsSparseFiles });
   const flags = purpose === "verify" ? ["--verify"] : [];
   const parent = dirname(path);
   const expectedNames = await readdir(parent);
-  const args = ["restore", id, ...flags, ...sparseFlags, "--target", parent];
-  const result = await restic.run(args, { untrustedFolders: [parent, path] });
+  const args = ["restore", id, ...flags, ...restoreFlags, "--target", parent];
+  const result = await readSnapshot(restic, args, { untrustedFolders: [parent, path] });
   const hasOtherNames = (await readdir(parent)).some((name) => !expectedNames.includes(name));
   if (hasOtherNames || DATA_IS_NO_FOLDER.test(result.stderrTail))
     throw new DavitError(
@@ -158,7 +173,7 @@ async function ensureDiskSpace(
 
 /** Reads all data of a snapshot's folder, which needs no disk space. Rejects with `conflict`, which ends the restore. */
 async function checkReadable(restic: Restic, id: string, folder: string): Promise<void> {
-  const result = await restic.run(["dump", id, `/${folder}`], { maxOutputChars: 0 });
+  const result = await readSnapshot(restic, ["dump", id, `/${folder}`], { maxOutputChars: 0 });
   if (result.exitCode !== 0)
     throw new DavitError(
       "conflict",

@@ -33,6 +33,8 @@ export type VolumeOperationDeps = {
   readonly volumes: EngineVolumes;
   readonly clock: Clock;
   readonly clusterId: string;
+  /** Absent on a host that is no node. */
+  readonly nodeId?: string;
   readonly pauses: PauseRecords;
   /** Returns the main process of a container, or 0 if it does not run. */
   readonly pidOf: (containerId: string) => Promise<number>;
