@@ -54,15 +54,22 @@ describe("what a confined token sees", () => {
       files: "?path=/&direction=download",
       "snapshot-files": "?path=/&snapshot=latest",
     };
+    const exportQueries: Record<string, string> = {
+      "/v1/stacks/{name}/export/image": "?reference=x",
+      "/v1/stacks/{name}/export/data": "?data=shop_data&node=n1",
+    };
     const revision = backend.revision();
     for (const { route, method, path, body } of ENDPOINTS.values()) {
       const [name, verb = ""] = [names[path.split("/")[2] ?? ""], path.split("/").at(-1)];
       if (name === undefined || !path.includes("{")) continue;
-      const response = await fetch(`${url}${path.replace(/\{\w+\}/, name)}${queries[verb] ?? ""}`, {
-        method,
-        headers: { authorization: `Bearer ${token}`, "content-type": "application/json" },
-        ...(body !== undefined && { body: JSON.stringify(bodies[route] ?? bodies[verb] ?? {}) }),
-      });
+      const response = await fetch(
+        `${url}${path.replace(/\{\w+\}/, name)}${exportQueries[path] ?? queries[verb] ?? ""}`,
+        {
+          method,
+          headers: { authorization: `Bearer ${token}`, "content-type": "application/json" },
+          ...(body !== undefined && { body: JSON.stringify(bodies[route] ?? bodies[verb] ?? {}) }),
+        },
+      );
       expect(`${route} ${response.status}`).toMatch(/ 40[34]$/);
     }
     expect([backend.revision(), errors]).toEqual([revision, []]);

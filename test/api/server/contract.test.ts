@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { progressView } from "#api/views/services/progress.ts";
 import { ENDPOINTS } from "#contract/api.ts";
 import { progressSchema } from "#contract/cluster/system.ts";
+import { addExportableStack } from "../exportable-stack.ts";
 import { addDataRollback, addRebuild, populateCluster, ownCertificate } from "../populate-cluster.ts";
 import { serve } from "../serving.ts";
 
@@ -62,6 +63,7 @@ describe("API responses", () => {
     serving.backend.clusterRepository.work();
     addRebuild(serving);
     addDataRollback(serving);
+    const exportPaths = await addExportableStack(serving);
     const refs: Readonly<Record<string, string>> = {
       nodes: "n1",
       services: "shop_web",
@@ -74,7 +76,7 @@ describe("API responses", () => {
       configs: "site",
     };
     for (const { path: pattern, answer } of reads) {
-      const path = pattern.replace(/\{\w+\}/, () => refs[pattern.split("/")[2] ?? ""] ?? "");
+      const path = exportPaths[pattern] ?? pattern.replace(/\{\w+\}/, () => refs[pattern.split("/")[2] ?? ""] ?? "");
       const response = await fetch(`http://localhost${path}`, { unix: serving.socketPath });
       expect([path, response.status]).toEqual([path, 200]);
       const isJson = response.headers.get("content-type")?.startsWith("application/json") === true;

@@ -11,6 +11,7 @@ import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";
 import { configOf, digestOf } from "#test/images/archives.ts";
 import { setList } from "#test/set-list.ts";
+import { addExportableStack } from "../exportable-stack.ts";
 import { addRebuild, populateCluster, ownCertificate } from "../populate-cluster.ts";
 import { serve, type Serving } from "../serving.ts";
 
@@ -363,6 +364,13 @@ describe("the published OpenAPI document", () => {
       const faults = await checker.violations(method, path, response);
       expect({ method, path, isDone, faults }).toEqual({ method, path, isDone: "done", faults: [] });
       seen.add(checker.operationOf(method, path).operation.operationId);
+    }
+    const exporting = await serve();
+    exporting.backend.model.node("n1");
+    for (const path of Object.values(await addExportableStack(exporting))) {
+      const response = await send(exporting, ["GET", path]);
+      expect([path, response.status, await checker.violations("GET", path, response)]).toEqual([path, 200, []]);
+      seen.add(checker.operationOf("GET", path).operation.operationId);
     }
     const all = checker.operationIds;
     // OpenAPI cannot describe WebSockets. A watch never ends, so watch.test.ts checks its events.
