@@ -16,6 +16,10 @@ case $code:$errors in
     fi
     ;;
 esac
-[ "$code" = 255 ] || touch "$answered"
+# The exit code does not tell, because some servers end a good session without one.
+case $errors in
+  *"connect to host"*) ;;
+  *) touch "$answered" ;;
+esac
 [ -z "$errors" ] || printf '%s\n' "$errors" >&2
 exit "$code"
