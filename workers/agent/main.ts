@@ -218,15 +218,9 @@ async function serve(paths: AgentPaths): Promise<number> {
   const controlServer = listenForControlStreams(`${paths.runtimeDir}/control.sock`, groupId, (stream) =>
     core.accept(stream),
   );
-  const volumeHost = { volumes, clock: core.clock, clusterId: config.clusterId };
+  const volumeHost = { volumes, clock: core.clock, clusterId: config.clusterId, nodeId: core.nodeId };
   const trials = createTrials(components, volumeHost, paths);
-  const volumeOperationDeps = {
-    ...paths,
-    ...processControlsOf(components),
-    ...volumeHost,
-    trials,
-    nodeId: core.nodeId,
-  };
+  const volumeOperationDeps = { ...paths, ...processControlsOf(components), ...volumeHost, trials };
   const proxyGroupId = (): number | undefined => groupIdOf("haproxy");
   const httpContext = { core, engine, ingress, images, folders, volumes, ...stores, volumeOperationDeps, logArchive };
   const httpServer = await serveHttpApi(`${paths.runtimeDir}/agent.sock`, groupId, {

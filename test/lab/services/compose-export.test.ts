@@ -53,6 +53,11 @@ async function davit(cwd: string, line: string, env: Readonly<Record<string, str
   return stdout + stderr;
 }
 
+/** Some applications are written to with `docker exec`, which refuses while the export has paused their container. */
+function ignorePause(error: unknown): void {
+  if (!/paused/.test(String(error))) throw error;
+}
+
 /** Returns the words that were stored before the export began. The application goes on storing during it. */
 async function exportUnderWrites(project: Project, app: Application): Promise<readonly string[]> {
   const stored = ["first", "second"];
@@ -61,7 +66,8 @@ async function exportUnderWrites(project: Project, app: Application): Promise<re
   // The writable file has only its last word.
   if (project.name === "rwfile") exported.abort();
   const writing = (async () => {
-    for (let count = 0; !exported.signal.aborted; count++) await app.store?.(project, `during-${count}`);
+    for (let count = 0; !exported.signal.aborted; count++)
+      await app.store?.(project, `during-${count}`).catch(ignorePause);
   })();
   await davit(exports, `export --compose --name ${project.name} -o ${project.name}-data --data`).finally(() =>
     exported.abort(),
