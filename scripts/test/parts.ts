@@ -124,7 +124,7 @@ export const PARTS: readonly Part[] = [
   lab(
     "extended",
     "long-lab",
-    "test/lab/backups/{backup-logins,many-backups,restic-limits,sftp-backups,snapshot-files}.*",
+    "test/lab/backups/{backup-logins,many-backups,one-view,restic-limits,sftp-backups,snapshot-files}.*",
     "test/lab/cluster/packages.*",
     "test/lab/cluster/packages-download.*",
     "test/lab/monitoring/usage.*",

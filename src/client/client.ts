@@ -74,6 +74,7 @@ const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
   ["GET /v1/image-checks", IMAGE_LOOKUP_TIMEOUT_MS],
   ["DELETE /v1/volumes/{ref}", DELETION_TIMEOUT_MS],
   ["DELETE /v1/volumes/{ref}/old-copies", DELETION_TIMEOUT_MS],
+  ["GET /v1/volumes/{ref}/backups", SNAPSHOTS_TIMEOUT_MS],
   ["GET /v1/volumes/{ref}/snapshots", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/volumes/{ref}/snapshots/search", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/stacks/{name}/earlier-backups", SNAPSHOTS_TIMEOUT_MS],

@@ -12,6 +12,8 @@ import {
   snapshotsOf,
 } from "#core/backups/cluster/entries.ts";
 import { INDEX_LABEL, indexTags } from "#core/backups/cluster/repository.ts";
+import { liveDatabaseFields } from "#core/backups/consistency.ts";
+import { stackMomentWarnings } from "#core/backups/moments.ts";
 import { writtenByOf } from "#core/backups/written-by.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { dataByStack, imagesToSave, planStack, type StackPlan } from "#core/commands/backups/cluster-run-plan.ts";
@@ -48,6 +50,8 @@ export class FakeClusterBackups implements ClusterBackupBackend {
   readonly warnings = new Map<string, string>();
   /** The volumes and folders that are read without a pause, by their source. */
   readonly live = new Set<string>();
+  /** Those of them that have no database. */
+  readonly plainFiles = new Set<string>();
   /** While this is set, each access to the repository fails with it. */
   error: string | undefined;
   readonly opened: RepositorySettings[] = [];
@@ -199,7 +203,13 @@ export class FakeClusterBackups implements ClusterBackupBackend {
     const saved = small.map((one): SavedData => {
       const { kind, name, node, source } = one;
       const bytes = this.#factsOf(source).diskBytes;
-      const held = heldAfter(findSaved(backup, { kind, name, node }), bytes, backup.run?.isForced === true);
+      const previous = findSaved(backup, { kind, name, node });
+      const held = heldAfter(previous, bytes, backup.run?.isForced === true);
+      const isLive = this.live.has(source);
+      const soundness = {
+        consistency: isLive ? ("live" as const) : ("moment" as const),
+        ...liveDatabaseFields(isLive && !this.plainFiles.has(source) ? "PostgreSQL" : undefined, previous),
+      };
       return {
         kind,
         name,
@@ -208,9 +218,9 @@ export class FakeClusterBackups implements ClusterBackupBackend {
         diskBytes: bytes,
         snapshot: this.#store(labelOf({ kind, name, node }), bytes, {
           ...writtenByOf(this.#model.state, one),
-          ...(this.live.has(source) && { consistency: "live", liveDatabase: "PostgreSQL" }),
+          ...soundness,
         }),
-        ...(this.live.has(source) && { consistency: "live" }),
+        ...soundness,
         ...(held && { held }),
       };
     });
@@ -220,8 +230,8 @@ export class FakeClusterBackups implements ClusterBackupBackend {
       node,
       diskBytes: this.#factsOf(name).diskBytes,
     }));
-    const warning = this.warnings.get(stack);
-    return { atMs: this.#model.nowMs, versions, data: saved, largeFolders, ...(warning && { warnings: [warning] }) };
+    const warnings = [this.warnings.get(stack) ?? [], stackMomentWarnings(saved)].flat();
+    return { atMs: this.#model.nowMs, versions, data: saved, largeFolders, ...(warnings.length > 0 && { warnings }) };
   }
 
   #factsOf(source: string): { readonly kind: "folder"; readonly diskBytes: number; readonly isEmpty: boolean } {

@@ -78,6 +78,7 @@ const KINDS: Readonly<Record<ClusterProblem["kind"], Coverage>> = {
   backup_failed: { endedIn: "cluster-backups" },
   backup_overdue: { endedIn: "cluster-backups" },
   backup_degraded: { endedIn: "cluster-backups" },
+  data_without_backup: { endedIn: "unprotected-data" },
   rebuild_incomplete: { endedIn: "cluster-backups" },
   coordinator_lacks_changes: { endedIn: "restore" },
   channel_failing: { endedIn: "coordinator" },

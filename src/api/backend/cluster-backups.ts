@@ -43,5 +43,5 @@ export type ClusterBackupBackend = UpdateBackupBackend & {
   /** Returns the newest backup of each volume in the cluster's repository, also of removed ones. */
   readonly newestSnapshots: () => Promise<ReadonlyMap<string, Pick<Snapshot, "id" | "atMs">>>;
   /** Lists a volume's backups in the cluster's repository, oldest first. */
-  readonly snapshotsOf: (volume: string) => Promise<readonly Snapshot[]>;
+  readonly snapshotsOf: (volume: string, options?: { readonly withSizes: boolean }) => Promise<readonly Snapshot[]>;
 };

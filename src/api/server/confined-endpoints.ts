@@ -206,6 +206,7 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | Refusal>> = {
   "POST /v1/volumes/{ref}/promote": ALLOWED,
   "POST /v1/volumes/{ref}/restore": ALLOWED,
   "DELETE /v1/volumes/{ref}/restore": ALLOWED,
+  "GET /v1/volumes/{ref}/backups": ALLOWED,
   "GET /v1/volumes/{ref}/snapshots": ALLOWED,
   "POST /v1/volumes/{ref}/snapshots/search": REFUSED_OTHER_BACKUPS,
   "POST /v1/volumes/{ref}/use": ALLOWED,

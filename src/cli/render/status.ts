@@ -4,6 +4,7 @@
 import { formatAge } from "#client/units.ts";
 import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
 import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
+import { hostDataLabel } from "#core/backups/host-data-label.ts";
 import { toSingleLine } from "../base/sanitize.ts";
 import type { Colorize } from "./color.ts";
 import { renderTable } from "./table.ts";
@@ -16,10 +17,7 @@ export function renderBackups(
   { volumesWithoutBackup = [], hostDataWithoutBackup = [], backup, stack }: StatusView,
   nowMs: number,
 ): string {
-  const places = hostDataWithoutBackup.map(({ kind, path, service, nodes }) =>
-    kind === "host_folder" ? `${path} on ${nodes.join(" and ")}` : `${service}:${path}`,
-  );
-  const names = [...volumesWithoutBackup, ...places];
+  const names = [...volumesWithoutBackup, ...hostDataWithoutBackup.map(hostDataLabel)];
   const more = names.length > MAX_NAMED_DATA ? ` and ${names.length - MAX_NAMED_DATA} more (--json names all)` : "";
   const advice =
     backup === undefined

@@ -18,7 +18,7 @@ const dataFields = {
 
 const clusterBackupSchema = z
   .object({
-    /** Absent, like all other fields but `stacks`, unless the cluster is backed up. */
+    /** Absent, like all other fields but `stacks` and `excluded`, unless the cluster is backed up. */
     repository: optional(text),
     /** The schedule, in UTC. */
     cron: optional(text),
@@ -50,7 +50,10 @@ const clusterBackupSchema = z
         /** Why its last run has failed. */
         failure: optional(text),
         pauseMs: optional(integer),
-        data: z.array(z.object({ ...dataFields, bytes: integer, snapshot: optional(text) })),
+        /** `liveDatabase` names the program of a running database that was read live, and so may be damaged. */
+        data: z.array(
+          z.object({ ...dataFields, bytes: integer, snapshot: optional(text), liveDatabase: optional(text) }),
+        ),
         warnings: z.array(text),
         notes: z.array(text),
       }),

@@ -6,7 +6,7 @@ import { endpoint } from "../base/endpoint.ts";
 import type { Infer } from "../base/infer.ts";
 import { optional, text, integer, timestamp } from "../base/response-fields.ts";
 import { failureCauseSchema } from "../services/services.ts";
-import { backupOperationSchema } from "../volumes/backups.ts";
+import { backupOperationSchema, protectionSchema } from "../volumes/backups.ts";
 import { controllerStatusSchema } from "./controllers.ts";
 
 const subjectSchema = z
@@ -124,6 +124,7 @@ const clusterProblemSchema = z
     problemVariant("backup_failed", {}),
     problemVariant("backup_overdue", {}),
     problemVariant("backup_degraded", {}),
+    problemVariant("data_without_backup", {}),
     problemVariant("rebuild_incomplete", {}),
     problemVariant("coordinator_lacks_changes", {}),
     problemVariant("channel_failing", {}),
@@ -159,10 +160,12 @@ const statusSchema = z
      */
     stack: optional(text),
     problems: clusterProblemsSchema,
-    /** The names of the volumes whose data has no backup. That is no problem. Absent if there are none. */
+    /** The names of the volumes whose data has no backup. That is a problem only after a day. Absent if there are none. */
     volumesWithoutBackup: optional(z.array(text)),
     /** Data outside of volumes, which has no backup either. Absent if there is none. */
     hostDataWithoutBackup: optional(z.array(hostDataSchema)),
+    /** All data outside of volumes that a service writes, and what protects it. Absent if there is none. */
+    hostData: optional(z.array(hostDataSchema.extend({ protection: protectionSchema }))),
     /** Set if the whole cluster is backed up. `lastAt` is absent unless the last run has written its index. */
     backup: optional(z.object({ repository: text, lastAt: optional(timestamp) })),
     controllers: z.array(controllerStatusSchema),

@@ -23,6 +23,40 @@ const consistencySchema = z.enum(["moment", "live", "before"]).openapi({
     "moment: as a power cut would have left the files; live: read while programs could write; before: prepared by that command; absent: not known",
 });
 
+const placeFields = { repository: text, isOfCluster: optional(z.literal(true)) };
+/** For a live backup: the program, such as PostgreSQL, whose database was running on the files. */
+const liveDatabaseField = { liveDatabase: optional(text) };
+const knownBackupSchema = z
+  .object({
+    ...placeFields,
+    snapshot: text,
+    at: timestamp,
+    bytes: optional(integer),
+    consistency: optional(consistencySchema),
+    ...liveDatabaseField,
+  })
+  .openapi("KnownBackup");
+
+export const protectionSchema = z
+  .object({
+    state: z.enum(["backed_up", "on_own_node", "live_database", "failed", "left_out", "none"]).openapi({
+      description:
+        "on_own_node: no other host has a backup; live_database: the newest backup may have a damaged database; left_out: nothing is set to back it up, for the reason in leftOut",
+    }),
+    /** Where its next backups go. One without `cron` runs only by hand. */
+    plans: z.array(z.object({ ...placeFields, cron: optional(text), nextAt: optional(timestamp) })),
+    /** The last good backup, which a restore takes. */
+    last: optional(knownBackupSchema),
+    /** A newer backup, which has read a running database live. */
+    newerLive: optional(knownBackupSchema),
+    failures: z.array(z.object({ ...placeFields, message: text, at: optional(timestamp) })),
+    /** Why the backups of the whole cluster leave it out. */
+    leftOut: optional(text),
+  })
+  .openapi("Protection");
+/** What the volume's own backups and those of the whole cluster together do for a piece of data. */
+export type ProtectionView = Infer<typeof protectionSchema>;
+
 export const volumeBackupSchema = z
   .object({
     /** The repository that stores the backups. Absent if none is set yet. */
@@ -104,6 +138,8 @@ export const volumeBackupSchema = z
           message: text,
           /** `refused`: the volume is new or empty. `data_deleted`: a failed restore may have deleted its data. */
           cause: optional(z.enum(["refused", "data_deleted"])),
+          /** Set if no schedule repeats this backup, and one of the whole cluster has succeeded since. */
+          isOvertaken: optional(z.literal(true)),
           /** What to do. Absent if it is to remove the cause and try again. */
           remedy: optional(text),
         }),
@@ -121,6 +157,7 @@ const snapshotSchema = z
     /** The total size of its files. Absent if it could not be measured in time. */
     bytes: optional(integer),
     consistency: optional(consistencySchema),
+    ...liveDatabaseField,
     /** Set if the snapshot is from a failed backup and lacks files that could not be read. */
     isIncomplete: optional(z.literal(true)),
     /** Set if the `before` command did not run. `keep` counts such snapshots apart from the others. */
@@ -136,6 +173,12 @@ const snapshotSchema = z
   })
   .openapi("VolumeSnapshot");
 export type SnapshotView = Infer<typeof snapshotSchema>;
+
+const backupListSchema = z
+  .object({ snapshots: z.array(snapshotSchema), unreadable: z.array(z.object({ repository: text, message: text })) })
+  .openapi("BackupList");
+export type BackupList = Infer<typeof backupListSchema>;
+export type UnreadableRepository = BackupList["unreadable"][number];
 
 const readerNodeParameter = z.exactOptional(
   shortText.openapi({ description: "the node that reads the repository; default: the volume's node" }),
@@ -180,7 +223,7 @@ export const backUpVolume = endpoint("POST /v1/volumes/{ref}/backup", {
 
 export const verifyVolumeBackup = endpoint("POST /v1/volumes/{ref}/backup/verify", {
   summary:
-    "Verifies the newest backup of a volume: restores it beside the volume, compares both, and deletes the restored data",
+    "Verifies the last good backup of a volume, also one of the whole cluster: restores it beside the volume, compares both, and deletes the restored data",
   access: "deploy",
   ifMatch: true,
   answer: volumeBackupSchema,
@@ -214,8 +257,16 @@ export const cancelVolumeRestore = endpoint("DELETE /v1/volumes/{ref}/restore", 
   answer: volumeBackupSchema,
 });
 
+export const listBackups = endpoint("GET /v1/volumes/{ref}/backups", {
+  summary:
+    "Lists a volume's own backups and those of the whole cluster, oldest first, and the repositories that cannot be read",
+  access: "read",
+  query: z.strictObject({ node: readerNodeParameter }),
+  answer: backupListSchema,
+});
+
 export const listSnapshots = endpoint("GET /v1/volumes/{ref}/snapshots", {
-  summary: "Lists the backups in a volume's repository, oldest first",
+  summary: "Lists the same backups, without naming the repositories that cannot be read",
   access: "read",
   query: z.strictObject({ node: readerNodeParameter }),
   answer: z.array(snapshotSchema),

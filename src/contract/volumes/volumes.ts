@@ -7,7 +7,7 @@ import { acceptedRiskSchema, acceptParam, shortText } from "../base/fields.ts";
 import type { Infer } from "../base/infer.ts";
 import { dangersField } from "../base/problem.ts";
 import { optional, text } from "../base/response-fields.ts";
-import { volumeBackupSchema } from "./backups.ts";
+import { protectionSchema, volumeBackupSchema } from "./backups.ts";
 
 const volumeSchema = z
   .object({
@@ -172,6 +172,8 @@ const volumeSchema = z
     ),
     /** The volume's backup status. Absent if no backups were configured or requested. */
     backup: optional(volumeBackupSchema),
+    /** Absent for old data, and for the template of per-replica volumes. */
+    protection: optional(protectionSchema),
     /** Set if a service writes data to the volume that davit could back up, and no backup of it is known. */
     lacksBackup: optional(z.literal(true)),
     /** Names of the services that mount it. */

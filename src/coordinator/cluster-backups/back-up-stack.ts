@@ -5,7 +5,7 @@ import { knownFoldersIn } from "#core/assignments/folder-uses.ts";
 import { labelOf } from "#core/backups/cluster/data.ts";
 import { findSaved, heldAfter, isTooLarge, missingDataError } from "#core/backups/cluster/entries.ts";
 import { liveDatabaseFields } from "#core/backups/consistency.ts";
-import { linkedGroupOf, type MomentResult, stackMomentWarnings } from "#core/backups/moments.ts";
+import { linkedGroupOf, stackMomentWarnings } from "#core/backups/moments.ts";
 import { writtenByOf } from "#core/backups/written-by.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
@@ -64,10 +64,12 @@ export async function backUpStack(input: StackBackupInput): Promise<StackEntry> 
     ...(await saveAtOneMoment(input, moment, save)),
     ...(await allOf(live.map((data) => save(data)))),
   ];
-  const moments = results.flatMap(({ data, created }): readonly (MomentResult & DataName)[] =>
-    created.moment === undefined ? [] : [{ ...created.moment, ...nameOf(data) }],
-  );
-  const pausesMs = moments.flatMap((one) => one.pausesMs);
+  const moments = results.map(({ data: { name }, created }) => ({
+    ...created.moment,
+    name,
+    liveDatabase: created.liveDatabase,
+  }));
+  const pausesMs = moments.flatMap((one) => one.pausesMs ?? []);
   const hookWarnings = results.flatMap(({ data, created }) => created.warnings.map((text) => `${data.name}: ${text}`));
   const warnings = [...plan.warnings, ...stackMomentWarnings(moments), ...hookWarnings];
   return {

@@ -11,6 +11,7 @@ import type { ListedSnapshot, RepositorySettings } from "#core/model/cluster/clu
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
 import { clusterTargetOf } from "../volumes/backup-targets.ts";
 import type { BackupTarget } from "../volumes/clients/repository-client.ts";
+import { withSizes } from "../volumes/clients/restic-client.ts";
 import { listRepository } from "./client.ts";
 import { ClusterBackupController, type ClusterBackupInput } from "./cluster-backup-controller.ts";
 import { DataRollbackController, type DataRollbackInput } from "./data-rollback-controller.ts";
@@ -54,7 +55,7 @@ export function createClusterBackups(
       const valid = listed.filter(({ id }) => needed.has(id)).sort((a, b) => a.atMs - b.atMs);
       return new Map(valid.map((snapshot) => [snapshot.label, snapshot]));
     },
-    snapshotsOf: async (volume) => {
+    snapshotsOf: async (volume, options) => {
       const backup = clusterBackupOf(queue.state);
       if (backup === undefined) return [];
       const target = targetOf(backup, volume);
@@ -63,7 +64,9 @@ export function createClusterBackups(
         ...entriesOf(backup).flatMap(snapshotsOf),
         ...updateSnapshotsOf(queue.state),
       ]);
-      return (await (await client.open(target)).run("listSnapshots", {})).filter(({ id }) => valid.has(id));
+      const repository = await client.open(target);
+      const snapshots = (await repository.run("listSnapshots", {})).filter(({ id }) => valid.has(id));
+      return options?.withSizes === true ? await withSizes(repository, snapshots) : snapshots;
     },
   };
   return { backend, controllers: [backups, rebuild, updates, new DataRollbackController(context, input)] };

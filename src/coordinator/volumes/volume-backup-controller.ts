@@ -4,7 +4,7 @@
 
 import { recoveryPassword } from "#auth/recovery-key.ts";
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
-import { chooseFileReader } from "#core/backups/files/choose-snapshot.ts";
+import { chooseFileReader } from "#core/backups/files/read-files.ts";
 import { type MomentPlan, planMoment, settleMoment } from "#core/backups/moments.ts";
 import { checkForeignBackups } from "#core/backups/ownership.ts";
 import { beginBackup, heldUntilMs, planBackup, repositoryCreation, settleBackup } from "#core/backups/plan-backup.ts";
@@ -347,7 +347,7 @@ export class VolumeBackupController extends Controller {
     }
     const target = await this.#findTargetToRead(readiness, run.source);
     if (run.kind === "verify") {
-      const verified = await restic.verify({ ...target, signal }, verifyOptionsOf(queue.state, id));
+      const verified = await restic.verify({ ...target, signal }, verifyOptionsOf(queue.state, id), run.snapshot);
       await queue.commit(recordVerification({ id, runId: run.id, nowMs: clock.nowMs(), ...verified }));
       return;
     }
@@ -395,7 +395,13 @@ export class VolumeBackupController extends Controller {
       readAtOneMoment,
     });
     const settled = settleBackup(plan, outcome);
-    const moment = settleMoment(momentPlan, outcome.moment, record.lastBackup?.futilePauses, clock.nowMs());
+    const moment = settleMoment(
+      momentPlan,
+      outcome.moment,
+      record.lastBackup?.futilePauses,
+      clock.nowMs(),
+      outcome.liveDatabase,
+    );
     const warnings = [...moment.warnings, ...outcome.warnings];
     const notes = [outcome.notes, otherNodesNote(queue.state, readiness), sameNodeNote(target), settled.notes].flat();
     const description = [describeNewData(outcome), ...moment.notes, ...notes].join("; ");

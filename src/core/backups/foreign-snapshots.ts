@@ -1,5 +1,5 @@
-// Finds the snapshots that somebody else has written to a volume's repository, such as a second cluster with the same
-// Compose file. restic cannot tell them from the volume's own, so its retention policy would let each side remove the
+// Finds the snapshots that somebody else has written to a repository, such as a second cluster with the same
+// Compose file. restic cannot tell them from davit's own, so a retention policy would let each side remove the
 // backups of the other. Pure.
 
 import type { Snapshot } from "../model/volumes/volume-backup.ts";
@@ -7,6 +7,18 @@ import { isSameSnapshot } from "./volume-backups.ts";
 
 /** A snapshot has the time of its start, by its node's clock. So a new one may sort before some that were seen earlier. */
 const MAX_SEEN_SNAPSHOTS = 20;
+
+/**
+ * Returns the newest backup of another writer since the last one that this writer has accepted. `backups` are sorted
+ * oldest first. A volume knows its own by their IDs, and a cluster by a tag of its indexes.
+ */
+export function newestForeignBackup<Backup>(
+  backups: readonly Backup[],
+  isOwn: (backup: Backup) => boolean,
+  isAccepted: (backup: Backup) => boolean = isOwn,
+): Backup | undefined {
+  return backups.slice(backups.findLastIndex(isAccepted) + 1).findLast((backup) => !isOwn(backup));
+}
 
 export type KnownSnapshots = {
   /** The volume's latest own snapshots, and the newest that the repository had at the last backup. */
@@ -28,9 +40,8 @@ export function newestForeignSnapshot(
     keepsAllUntilMs,
     Math.min(lastAtMs, snapshots.slice(-MAX_SEEN_SNAPSHOTS).find(isKnown)?.atMs ?? Infinity),
   );
-  return snapshots.findLast(
-    (snapshot) => snapshot.isIncomplete !== true && snapshot.atMs > sinceMs && !isKnown(snapshot),
-  );
+  const complete = snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
+  return newestForeignBackup(complete, isKnown, ({ atMs }) => atMs <= sinceMs);
 }
 
 /** Returns the IDs that the next backup needs for `newestForeignSnapshot`. */

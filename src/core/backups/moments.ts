@@ -68,11 +68,12 @@ export function settleMoment(
   result: MomentResult | undefined,
   earlier: FutilePauses | undefined,
   nowMs: number,
+  liveDatabase?: string,
 ): MomentSummary {
   if (plan.kind === "live")
-    return plan.liveReason === undefined
+    return (plan.liveReason ?? liveDatabase) === undefined
       ? { notes: ["with pause: false, it may not be crash-consistent"], warnings: [] }
-      : { futilePauses: earlier, notes: [], warnings: [liveWarning(plan.liveReason)] };
+      : { futilePauses: earlier, notes: [], warnings: [liveWarning(plan.liveReason, liveDatabase)] };
   if (result === undefined) return { notes: [], warnings: [] };
   const { liveReason: reason, pausesMs, volumes, apartFrom = [] } = result;
   const pauseMs = pausesMs.length === 0 ? undefined : Math.max(...pausesMs);
@@ -85,7 +86,7 @@ export function settleMoment(
     };
   }
   const futilePauses = pauseMs === undefined ? earlier : { count: (earlier?.count ?? 0) + 1, atMs: nowMs, reason };
-  return { pauseMs, futilePauses, notes: [], warnings: [liveWarning(reason)] };
+  return { pauseMs, futilePauses, notes: [], warnings: [liveWarning(reason, liveDatabase)] };
 }
 
 function describePauses(pausesMs: readonly number[]): string {
@@ -101,7 +102,10 @@ function apartWarnings(volumes: readonly string[]): readonly string[] {
   ];
 }
 
-function liveWarning(reason: string): string {
+/** Without a `reason`, the user has asked for a live backup. */
+function liveWarning(reason: string | undefined, liveDatabase: string | undefined): string {
+  if (liveDatabase !== undefined)
+    return `the backup is not crash-consistent, so its ${liveDatabase} database may be damaged: ${reason ?? "the volume has 'pause: false'"}. For a large, busy database, back up a dump with 'before' (\`davit help volume-backups\`)`;
   return `the backup is not crash-consistent, so a database in it may be damaged: ${reason}. For a large, busy database, back up a dump with 'before'; for plain files, 'pause: false' ends this warning (\`davit help volume-backups\`)`;
 }
 
@@ -118,11 +122,13 @@ export function linkedGroupOf<Data extends Linkable>(data: Data, all: readonly D
 }
 
 /** Says where the data of a stack does not show one moment. */
-export function stackMomentWarnings(moments: readonly (MomentResult & { readonly name: string })[]): readonly string[] {
-  const live = moments.flatMap(({ name, liveReason }) =>
-    liveReason === undefined ? [] : `${name}: ${liveWarning(liveReason)}`,
+export function stackMomentWarnings(
+  all: readonly (Partial<MomentResult> & { readonly name: string; readonly liveDatabase?: string | undefined })[],
+): readonly string[] {
+  const live = all.flatMap(({ name, liveReason, liveDatabase }) =>
+    (liveReason ?? liveDatabase) === undefined ? [] : `${name}: ${liveWarning(liveReason, liveDatabase)}`,
   );
-  const groups = new Set(moments.map(({ volumes }) => volumes.toSorted().join(" and ")));
+  const groups = new Set(all.flatMap(({ volumes }) => volumes?.toSorted().join(" and ") ?? []));
   if (groups.size <= 1 || live.length > 0) return live;
   return [
     `one pause was not enough for the whole stack, so these show different moments: ${[...groups].join("; ")}. Leave out large data that changes often with \`davit backup --exclude\`, or back up a dump (\`davit help volume-backups\`)`,

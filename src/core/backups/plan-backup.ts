@@ -3,16 +3,9 @@
 
 import type { NodeId } from "../base/ids.ts";
 import type { Volume } from "../model/records.ts";
-import { minUnchangedFilesOf } from "../model/volumes/data-history.ts";
-import type {
-  BackupRun,
-  DataOrigin,
-  RetentionPause,
-  Snapshot,
-  SnapshotResult,
-  VolumeBackup,
-} from "../model/volumes/volume-backup.ts";
+import type { BackupRun, DataOrigin, RetentionPause, Snapshot, VolumeBackup } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
+import { type BackupMeasures, suggestsDataLoss } from "./data-loss.ts";
 import { holdsOf, restoreHoldsOf, type StoredHolds } from "./holds.ts";
 import {
   backupsToKeep,
@@ -40,8 +33,6 @@ export type BackupPlan = BackupStart & {
   readonly previous: PreviousBackup | undefined;
   readonly refuseIfEmpty: boolean;
 };
-
-export type BackupMeasures = Pick<SnapshotResult, "bytes" | "unchangedFiles" | "earlierSnapshots">;
 
 export function beginBackup(state: State, volume: Volume, nodeId: NodeId, run: BackupRun): BackupStart {
   const record = { ...backupRecordOf(state, volume.id), run };
@@ -116,20 +107,4 @@ export function settleBackup(
 export function heldUntilMs(state: State, plan: BackupPlan, found: BackupMeasures, nowMs: number): number {
   const holds = [...holdsOf(settleBackup(plan, found)), ...restoreHoldsOf(state, plan.volume, nowMs)];
   return Math.max(...holds.map(({ untilMs }) => untilMs));
-}
-
-/**
- * Whether the volume seems to have been emptied and written again, or its disk has gone back to a state in which the node
- * does not know the previous backup. The size alone does not show a loss, because a database creates large files when it
- * starts on an empty volume. If the previous backup also found nearly all files rewritten, they are not counted.
- */
-export function suggestsDataLoss(
-  previous: PreviousBackup,
-  { bytes, unchangedFiles = Infinity, earlierSnapshots }: BackupMeasures,
-  isSameData: boolean,
-): boolean {
-  const hasGoneBack =
-    isSameData && previous.isNotedOnNode === true && earlierSnapshots?.includes(previous.snapshot) === false;
-  const isRewritten = previous.isRewritten !== true && unchangedFiles < minUnchangedFilesOf(previous.files ?? 0);
-  return hasGoneBack || isRewritten || bytes < previous.bytes / 2;
 }

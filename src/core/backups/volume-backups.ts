@@ -99,7 +99,7 @@ export function failedSnapshotIds(
     .map(({ id }) => id);
 }
 
-type Failure = { readonly kind: string; readonly at: string; readonly message: string };
+type Failure = Pick<NonNullable<VolumeBackupView["failures"]>[number], "kind" | "at" | "message" | "isOvertaken">;
 type BackupResults = { readonly lastAt?: string; readonly verifiedAt?: string };
 
 /**
@@ -108,10 +108,11 @@ type BackupResults = { readonly lastAt?: string; readonly verifiedAt?: string };
  * the last backup, and `verifiedAt` is the time of the last successful test restore.
  */
 export function isUnresolvedFailure(
-  { kind, at, message }: Failure,
+  { kind, at, message, isOvertaken }: Failure,
   { lastAt = "", verifiedAt = "" }: BackupResults,
 ): boolean {
-  return kind !== "restore" || (indicatesRepositoryDamage(message) ? verifiedAt : lastAt) <= at;
+  if (kind !== "restore") return isOvertaken !== true;
+  return (indicatesRepositoryDamage(message) ? verifiedAt : lastAt) <= at;
 }
 
 /**
@@ -176,6 +177,13 @@ export function ownsRepository(record: VolumeBackup, repository: string): boolea
 
 function isSameRepository(a: string, b: string): boolean {
   return a.replace(/\/+$/, "") === b.replace(/\/+$/, "");
+}
+
+/** Returns the backup from which the volume's data came, unless it has a later one or that data was given up. */
+export function restoredBackupOf(record: VolumeBackup): BackupNote | undefined {
+  const { lastBackup, newerBackup, restoredBackup } = record;
+  if ((lastBackup ?? newerBackup) !== undefined || restoredBackup === undefined) return undefined;
+  return ownsRepository(record, restoredBackup.repository) ? restoredBackup : undefined;
 }
 
 /** Returns the time of the newest backup that is known to exist, even if another cluster has made it. */

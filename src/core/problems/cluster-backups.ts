@@ -93,12 +93,13 @@ function stackProblems(coordinator: Subject, { stack, entry, failure }: StackBac
     ];
   }
   if (entry?.warnings === undefined) return [];
-  const details = {
-    summary: `has backed up ${stack} with a warning`,
-    reason: entry.warnings.join("; "),
-    remedy: TRY_AGAIN,
-  };
-  return [createProblem(subject, { kind: "backup_degraded", severity: "warning", ...details }, `stack-${stack}`)];
+  const live = entry.data.flatMap(({ name, liveDatabase }) => (liveDatabase === undefined ? [] : name));
+  const texts =
+    live.length === 0
+      ? ({ severity: "warning", summary: `has backed up ${stack} with a warning` } as const)
+      : ({ severity: "error", summary: `could not back up the database in ${live.join(" and ")} safely` } as const);
+  const details = { kind: "backup_degraded", ...texts, reason: entry.warnings.join("; "), remedy: TRY_AGAIN } as const;
+  return [createProblem(subject, details, `stack-${stack}`)];
 }
 
 function rebuildProblems(subject: Subject, { isRehearsal, hasNodes, items }: Rebuild): readonly ClusterProblem[] {

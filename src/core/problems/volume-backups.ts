@@ -108,7 +108,7 @@ function ownNodeProblem({ name, backup }: VolumeView): ProblemDetails | undefine
     severity: "warning",
     summary: "has its backups on its own node",
     reason: `its data and ${repository} are both on ${node}, so the loss of that host would take both`,
-    remedy: backup.repository === repository ? change : `Run ${backUp}.`,
+    remedy: backup.repository === repository ? change : `Run \`${backUp}\`.`,
   };
 }
 

@@ -103,11 +103,11 @@ function restoreOptions(
   const { node, restoreNode = "NODE", isUnsuitable } = context;
   const saved = group.filter(({ backup }) => (backup?.lastAt ?? backup?.repository) !== undefined);
   // The oldest backup decides how much is lost.
-  const [oldest = saved[0]] = saved
-    .filter(({ backup }) => backup?.lastAt !== undefined)
-    .sort(compareBy(({ backup }) => backup?.lastAt ?? ""));
+  const timeOf = ({ backup, protection }: VolumeView): string | undefined =>
+    protection?.newerLive === undefined ? backup?.lastAt : protection.last?.at;
+  const [oldest = saved[0]] = saved.filter(timeOf).sort(compareBy((one) => timeOf(one) ?? ""));
   if (oldest?.backup === undefined) return [];
-  const { lastAt: at, repository } = oldest.backup;
+  const [at, { repository }] = [timeOf(oldest), oldest.backup];
   const [caveat = ""] = node === undefined ? saved.flatMap((one) => repositoryCaveat(one, restoreNode) || []) : [];
   const origin = saved.some(({ backup }) => backup?.isOfEarlierData) ? `, ${EARLIER_DATA_NOTE}` : "";
   const note =
@@ -180,12 +180,15 @@ export function unfinishedSyncAdvice(volume: string, node: string): string {
 /** Returns a warning if the backups may be stored on the same node as the volume's unavailable data. */
 function repositoryCaveat(volume: VolumeView, restoreNode: string): string {
   const repository = volume.backup?.repository ?? "";
-  if (repository.startsWith("/")) return `, if ${repository} is a share that ${restoreNode} has too`;
+  if (repository.startsWith("/") && volume.backup?.isOfCluster !== true)
+    return `, if ${repository} is a share that ${restoreNode} has too`;
   const node = dataNodeWithRepository(volume);
   return node === undefined ? "" : `, but it is on ${node} too`;
 }
 
 /** `tiedTo` names the nodes whose data the volume's services use. */
-function dataNodeWithRepository({ backup, nodes, removedNodes = [], tiedTo = nodes }: VolumeView): string | undefined {
-  return [...tiedTo, ...removedNodes].find((name) => backup?.repository?.startsWith(`${name}:`));
+function dataNodeWithRepository(volume: VolumeView): string | undefined {
+  const { backup, protection, nodes, removedNodes = [], tiedTo = nodes } = volume;
+  const { repository } = protection?.last ?? backup ?? {};
+  return [...tiedTo, ...removedNodes].find((name) => repository?.startsWith(`${name}:`));
 }

@@ -1,8 +1,8 @@
 // Chooses the volumes and the node that the advice for lost data names, so that the command works when it is pasted.
 // Pure.
 
-import { savedVolumeOf } from "../backups/cluster/entries.ts";
-import { nodeWithBackups } from "../backups/protection.ts";
+import { nodeWithBackups, nodeWithClusterBackups } from "../backups/own-node.ts";
+import { volumeProtectionOf } from "../backups/protection.ts";
 import { backupRecordOf } from "../backups/volume-backups.ts";
 import { byName } from "../base/compare.ts";
 import type { NodeId } from "../base/ids.ts";
@@ -33,7 +33,7 @@ export function planRecovery(world: World, nowMs: number, volumeId: string): Rec
   const group = volumeGroupOf(state, volume, from);
   const volumes = group.filter((one) => !isConfiguration(state, one) && volumeBlockReason(state, one) === undefined);
   const mayHaveBackups = group.some(
-    ({ id, name, backup }) => (backup ?? state.volumeBackup.get(id) ?? savedVolumeOf(state, name)) !== undefined,
+    (one) => (one.backup ?? state.volumeBackup.get(one.id) ?? volumeProtectionOf(state, one).last) !== undefined,
   );
   return { volumes, ...(mayHaveBackups && restoreTargetOf(world, nowMs, group, from)) };
 }
@@ -46,7 +46,10 @@ function isWorking({ state, presence }: World, id: NodeId): boolean {
 function restoreTargetOf(world: World, nowMs: number, group: readonly Volume[], from: NodeId): RestoreTarget {
   const { state } = world;
   const ids = group.map(({ id }) => id);
-  const holders = new Set(ids.map((id) => nodeWithBackups(state, backupRecordOf(state, id))));
+  const holders = new Set([
+    nodeWithClusterBackups(state),
+    ...ids.map((id) => nodeWithBackups(state, backupRecordOf(state, id))),
+  ]);
   const apart = bestNodeFor(world, nowMs, ids, from, (id) => (holders.has(id) ? "it has the backups" : undefined));
   const placement = "nodeId" in apart ? apart : bestNodeFor(world, nowMs, ids, from);
   if ("nodeId" in placement) return { restoreNode: state.node.get(placement.nodeId)?.name };

@@ -1,6 +1,7 @@
 // Derives the state of a volume's backups, the progress of a running operation, and the result of the last one. Pure.
 
 import type { EventView } from "#contract/cluster/system.ts";
+import type { ProtectionView } from "#contract/volumes/backups.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { isUnresolvedFailure } from "#core/backups/volume-backups.ts";
 import type { Status, Tone } from "./status.ts";
@@ -32,18 +33,49 @@ const RESULT_BY_EVENT_TYPE: Readonly<Record<string, Status>> = {
   "volume.transfer_ended": ["bad", "The transfer was cancelled, and the volume keeps its current data"],
 };
 
-export function backupStatus({ backup, transfer }: VolumeView): Status {
+const STATUS_BY_STATE: Readonly<Record<ProtectionView["state"], Status>> = {
+  backed_up: ["good", "backed up"],
+  on_own_node: ["warn", "backed up on its own node"],
+  live_database: ["bad", "database read live"],
+  failed: ["bad", "backup failed"],
+  left_out: ["quiet", "left out"],
+  none: ["quiet", "no backup yet"],
+};
+
+export function protectionStatus({ state, plans }: ProtectionView): Status {
+  return state === "none" && plans.length === 0 ? ["quiet", "no backups"] : STATUS_BY_STATE[state];
+}
+
+/** Says what has failed, and why the data is left out. */
+export function protectionNotes({ state, failures, newerLive, leftOut }: ProtectionView): readonly string[] {
+  return [
+    ...failures.map(({ repository, message }) => `The backup to ${repository} failed: ${message}`),
+    ...(newerLive ? [`The newer backup ${newerLive.snapshot} may have a damaged database`] : []),
+    ...(state === "left_out" ? [`The cluster's backup leaves it out, because ${leftOut}`] : []),
+  ];
+}
+
+export function nextBackupAt({ plans }: ProtectionView): string | undefined {
+  return plans.flatMap(({ nextAt }) => nextAt ?? []).sort()[0];
+}
+
+export function repositoriesOf({ plans, last }: ProtectionView): string | undefined {
+  return [...new Set([...plans, ...(last ? [last] : [])].map(({ repository }) => repository))].join(", ") || undefined;
+}
+
+/** The volume's own operations and settings go first. */
+export function backupStatus({ backup = {}, protection, transfer }: VolumeView): Status {
   if (transfer !== undefined && transfer.from === undefined) return ["busy", "replacing its data"];
-  if (backup === undefined) return ["quiet", "no backups"];
   const { run, obstacles, failures, warnings, lastAt } = backup;
   if (run !== undefined) return run.isOverdue === true ? ["warn", "overdue"] : ["busy", RUNNING_LABELS[run.kind]];
   if (backup.missing !== undefined) return ["bad", "last backup missing"];
   if (obstacles !== undefined) return ["bad", "cannot be backed up"];
   const failure = failures?.find((candidate) => isUnresolvedFailure(candidate, backup));
   if (failure !== undefined) return ["bad", `${OPERATION_NOUNS[failure.kind]} failed`];
-  if (lastAt === undefined) return ["quiet", backup.restoredFrom ? "restored from a backup" : "no backup yet"];
-  if (backup.onOwnNode !== undefined) return ["warn", "backed up on its own node"];
-  return warnings === undefined ? ["good", "backed up"] : ["warn", "backed up with a warning"];
+  if (protection === undefined) return ["quiet", "no backups"];
+  if (protection.state !== "backed_up") return protectionStatus(protection);
+  if (lastAt === undefined) return ["quiet", "restored from a backup"];
+  return warnings === undefined ? protectionStatus(protection) : ["warn", "backed up with a warning"];
 }
 
 /**

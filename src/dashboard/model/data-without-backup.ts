@@ -1,6 +1,7 @@
 // Derives what the overview says about the data that no backup has. Pure.
 
 import type { StatusView } from "#contract/monitoring/status.ts";
+import { hostDataLabel } from "#core/backups/host-data-label.ts";
 
 /** `page` and `name` say where the label links to. */
 export type UnsavedData = { readonly label: string; readonly page: "volumes" | "services"; readonly name: string };
@@ -9,10 +10,9 @@ export type UnsavedData = { readonly label: string; readonly page: "volumes" | "
 export function dataWithoutBackup(volumes: readonly string[], status: StatusView | undefined): readonly UnsavedData[] {
   return [
     ...volumes.map((name) => ({ label: name, page: "volumes", name }) as const),
-    ...(status?.hostDataWithoutBackup ?? []).map(({ kind, path, service, nodes }) => {
-      const label = kind === "host_folder" ? `${path} on ${nodes.join(" and ")}` : `${service}:${path}`;
-      return { label, page: "services", name: service } as const;
-    }),
+    ...(status?.hostDataWithoutBackup ?? []).map(
+      (data) => ({ label: hostDataLabel(data), page: "services", name: data.service }) as const,
+    ),
   ];
 }
 

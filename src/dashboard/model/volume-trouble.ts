@@ -12,7 +12,7 @@ export type VolumeTrouble = {
 export function volumeTrouble(cluster: Cluster, volume: VolumeView): VolumeTrouble | undefined {
   const loss = volume.hold === undefined ? describeLoss(cluster, volume) : undefined;
   if (loss !== undefined) {
-    const fallback = volume.backup?.repository === undefined ? undefined : "restore";
+    const fallback = (volume.protection?.last ?? volume.backup?.repository) === undefined ? undefined : "restore";
     return { status: ["bad", loss], remedy: volume.copy?.at === undefined ? fallback : "promote" };
   }
   const problem = problemsOf(cluster).find(({ subject }) => subject.kind === "volume" && subject.name === volume.name);
@@ -23,7 +23,7 @@ export function volumeTrouble(cluster: Cluster, volume: VolumeView): VolumeTroub
   return { status: [problemTone(problem), problem.summary], remedy: needsBackup ? "backup" : undefined };
 }
 
-function describeLoss(cluster: Cluster, { nodes, removedNodes, isMissing }: VolumeView): string | undefined {
+export function describeLoss(cluster: Cluster, { nodes, removedNodes, isMissing }: VolumeView): string | undefined {
   if (isMissing === true) return "data not found";
   if (removedNodes !== undefined) return `${removedNodes.join(", ")} was removed`;
   const lostNode = [...cluster.nodes.values()].find(

@@ -4,6 +4,7 @@
 import { describe, expect, test } from "vitest";
 import type { DavitClient } from "#client/types.ts";
 import { ENDPOINTS } from "#contract/api.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { SSH_KEY_VARIABLE } from "#core/model/volumes/volume-backup.ts";
 import { BackedUpCluster, composeStack, on } from "#test/fakes/backed-up-cluster.ts";
 import { confinedTo } from "../confined/set-up.ts";
@@ -160,6 +161,38 @@ describe("a volume's backups", () => {
     expect(await listed(client)).toEqual(["cluster", "aaaa0001", "cluster"]);
     backend.clusterRepository.error = "no answer";
     expect(await listed(client)).toEqual(["aaaa0001"]);
+  });
+
+  test("of the cluster are listed while its own repository is down, which the answer names", async () => {
+    const { client, backend } = await serveWithBoth();
+    backend.snapshotsOf = () => {
+      throw new DavitError("unavailable", "no answer");
+    };
+    expect(await client("GET /v1/volumes/{ref}/backups", DB)).toMatchObject({
+      snapshots: [{ id: "cc000001" }],
+      unreadable: [{ repository: "/mnt/own", message: "no answer" }],
+    });
+  });
+
+  test("do not include a mistyped ID, which starts no restore", async () => {
+    for (const { client, model } of [await serveBackedUp(), await serveWithBoth()]) {
+      const error = await refusal(client("POST /v1/volumes/{ref}/restore", { ...DB, body: { snapshot: "cc000002" } }));
+      expect([error.message, error.hint]).toEqual([
+        "shop_db has no backup cc000002",
+        expect.stringContaining("cc000001"),
+      ]);
+      expect([...model.state.volumeBackup.values()].filter(({ run }) => run)).toEqual([]);
+    }
+  });
+
+  test("get a trial restore from the cluster's repository, but not for a confined token", async () => {
+    const serving = await serveBackedUp();
+    const { ci } = await confinedTo(serving, "shop");
+    expect((await refusal(ci("POST /v1/volumes/{ref}/backup/verify", DB))).message).toContain("no backup yet");
+    await serving.client("POST /v1/volumes/{ref}/backup/verify", DB);
+    expect([...serving.model.state.volumeBackup.values()]).toMatchObject([
+      { run: { kind: "verify", snapshot: "cc000001", source: { isOfCluster: true } } },
+    ]);
   });
 
   test("are restored from the repository that has the newest one, or the named one", async () => {

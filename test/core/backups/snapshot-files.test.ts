@@ -1,8 +1,9 @@
 // Tests in which data, in which backup and on which node `davit cp --snapshot` looks for a path.
 
 import { expect, test } from "vitest";
-import { chooseFileReader, chooseSnapshot } from "#core/backups/files/choose-snapshot.ts";
+import { chooseSnapshot } from "#core/backups/choose-snapshot.ts";
 import { locatePath } from "#core/backups/files/locate-path.ts";
+import { chooseFileReader } from "#core/backups/files/read-files.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
 import { BackedUpCluster, on } from "#test/fakes/backed-up-cluster.ts";
@@ -59,7 +60,7 @@ test("a backup is chosen by the start of its ID, and the latest one is never an 
     { id: "aa2", at: "2" },
     { id: "b", at: "3", isIncomplete: true as const },
   ];
-  const choose = (id: string, all = snapshots) => chooseSnapshot({ label: "db", path: "/" }, all, id).id;
+  const choose = (id: string, all = snapshots) => chooseSnapshot("db", { snapshots: all }, id).id;
   expect([choose("latest"), choose("aa1f"), choose("b")]).toEqual(["aa2", "aa1", "b"]);
   expect(() => choose("aa")).toThrow("the IDs of 2 backups of db start with aa");
   expect(() => choose("c")).toThrow(expect.objectContaining({ hint: "name one of b (3), aa2 (2), aa1 (1)" }));

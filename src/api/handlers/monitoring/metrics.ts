@@ -1,6 +1,7 @@
 // Renders metrics in the Prometheus text format, one metric family after another. Ingress counters restart from zero
 // when a service's routes are recreated; Prometheus treats that as a counter reset. Pure.
 
+import { volumeProtectionOf } from "#core/backups/protection.ts";
 import { engineDownCondition } from "#core/facts/nodes/nodes.ts";
 import { serviceNameOf, taskName } from "#core/facts/services/tasks.ts";
 import type { TrafficStats } from "#core/model/network/traffic-stats.ts";
@@ -156,8 +157,10 @@ function usageLines({ state }: World, readings: readonly NodeReading[]): readonl
 /** Renders the backup metrics of each volume that has backups or is configured for them. */
 function backupLines({ state }: World): readonly string[] {
   const backups = [...state.volume.values()].flatMap((volume) => {
-    const view = volumeBackupView(state, volume);
-    return view === undefined ? [] : [{ volume: volume.name, ...view }];
+    const protection = volumeProtectionOf(state, volume);
+    const view = volumeBackupView(state, volume, protection);
+    const hasFailed = protection.state === "failed" || protection.state === "live_database";
+    return view === undefined && !hasFailed ? [] : [{ volume: volume.name, ...view, hasFailed }];
   });
   return [
     ...headerLines(
@@ -173,11 +176,16 @@ function backupLines({ state }: World): readonly string[] {
       "gauge",
       "1 if the last backup or trial restore failed or is overdue, or if backups cannot work",
     ),
-    ...backups.map(({ volume, failures, obstacles, missing, run }) =>
+    ...backups.map(({ volume, hasFailed, failures = [], obstacles, missing, run }) =>
       sampleLine(
         "davit_volume_backup_failed",
         { volume },
-        (failures ?? obstacles ?? missing) !== undefined || run?.isOverdue === true ? 1 : 0,
+        hasFailed ||
+          failures.some((one) => !one.isOvertaken) ||
+          (obstacles ?? missing) !== undefined ||
+          run?.isOverdue === true
+          ? 1
+          : 0,
       ),
     ),
   ];

@@ -4,7 +4,6 @@
 
 import type * as contract from "#contract/monitoring/status.ts";
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
-import { hostDataOf } from "#core/backups/host-data.ts";
 import { dismissRestoreWarnings } from "#core/commands/cluster/restore.ts";
 import { withAdminNotes } from "#core/confinement/hidden-texts.ts";
 import { currentVersion } from "#core/facts/services/current-version.ts";
@@ -23,6 +22,7 @@ import { memoryProblems } from "#core/problems/growth.ts";
 import { placementProblems } from "#core/problems/placement.ts";
 import { groupMissing } from "#core/problems/restore.ts";
 import { sharedDatabaseProblems } from "#core/problems/shared-databases.ts";
+import { unprotectedDataProblems } from "#core/problems/unprotected-data.ts";
 import { dismissRebuild } from "#core/restore/rebuild/steps.ts";
 import packageJson from "../../../../package.json" with { type: "json" };
 import { type Handlers, mutate } from "../../server/bind.ts";
@@ -35,6 +35,7 @@ import { certificateViews } from "../../views/network/certificate-views.ts";
 import { nodeViews } from "../../views/nodes/node-views.ts";
 import { jobViews } from "../../views/services/job-views.ts";
 import { serviceViews } from "../../views/services/service-views.ts";
+import { hostDataFields } from "../../views/volumes/host-data-views.ts";
 import { volumeDeletionViews } from "../../views/volumes/volume-views.ts";
 import { volumeViews } from "../../views/volumes/volume-views.ts";
 import { visibleGrantViews } from "../access/grants.ts";
@@ -49,10 +50,6 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
         .filter((volume) => volume.lacksBackup && (stack === undefined || matchesStack(stack, volume.stack)))
         .map(({ name }) => name);
       const { state } = deps.backend.world();
-      const services = [...state.service.values()].filter(
-        (one) => stack === undefined || matchesStack(stack, one.stack),
-      );
-      const hostDataWithoutBackup = hostDataOf(state, services);
       const { repository, lastRun, stacks = [] } = clusterBackupOf(state) ?? {};
       const isComplete = lastRun?.failure === undefined && stacks.every(({ failure }) => failure === undefined);
       const lastAt = lastRun !== undefined && isComplete && { lastAt: toIsoTime(lastRun.atMs) };
@@ -60,7 +57,7 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
         problems,
         ...(repository !== undefined && { backup: { repository, ...lastAt } }),
         ...(volumesWithoutBackup.length > 0 && { volumesWithoutBackup }),
-        ...(hostDataWithoutBackup.length > 0 && { hostDataWithoutBackup }),
+        ...hostDataFields(state, stack),
       };
       return stack === undefined ? { ...found, controllers: views.controllers } : { stack, ...found, controllers: [] };
     },
@@ -131,6 +128,10 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
       ...deploymentProblems(world.state, deps.backend.nowMs()),
       ...memoryProblems(world.state, deps.backend.nowMs()),
       ...dataRollbackProblems(world, deps.backend.nowMs()),
+      // A confined token does not see the cluster's backups, so all its data would seem to have none.
+      ...(deps.confinedGrantViews === undefined
+        ? unprotectedDataProblems(world.state, deps.backend.storageStatus().hostName, deps.backend.nowMs())
+        : []),
       ...sharedDatabaseProblems(world.state, (id, place) => deps.backend.knownDatabase?.(id, place)),
     ],
     runs: [...world.state.run.values()],

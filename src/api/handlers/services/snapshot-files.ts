@@ -4,16 +4,18 @@
 import { posix } from "node:path";
 import { Duplex } from "node:stream";
 import type { SnapshotView } from "#contract/volumes/backups.ts";
+import { chooseSnapshot, describeUnreadable } from "#core/backups/choose-snapshot.ts";
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
-import { chooseSnapshot, unreadFileError } from "#core/backups/files/choose-snapshot.ts";
 import { type LocatedPath, locatePath } from "#core/backups/files/locate-path.ts";
+import { unreadFileError } from "#core/backups/files/read-files.ts";
+import { volumeProtectionOf } from "#core/backups/protection.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";
 import type { SnapshotFiles, SnapshotFilesRequest } from "#core/protocol/backup-calls.ts";
 import { encodeExecError, encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
 import { requireStackAccess, writeAuditEntry } from "../../server/bind.ts";
-import { readerNodeOf, snapshotView, snapshotViews } from "../volumes/volume-backups.ts";
+import { listBackups, readerNodeOf } from "../volumes/list-backups.ts";
 import { bridgeExec, type ExecContext, requireWebSocket } from "./exec-bridge.ts";
 
 const ACTION = "service.copy_from_backup";
@@ -31,8 +33,15 @@ export async function serveSnapshotFiles(caller: Caller, ref: string, query: Que
   // A service may mount the volume of another stack, whose backups also have what it has deleted since.
   if (located.volume !== undefined) requireStackAccess(deps, actor, ACTION, located.volume.stack);
   requireWebSocket(c);
-  const snapshots = await listBackups(caller, located, query.snapshot);
-  const chosen = chooseSnapshot(located, snapshots, query.snapshot);
+  const list = await listBackups(deps, actor, located);
+  const chosen = chooseSnapshot(located.label, list, query.snapshot);
+  // An older backup must not pass for the last one.
+  const { repository } = (located.volume && volumeProtectionOf(world.state, located.volume).last) ?? {};
+  const hidden = list.unreadable.find((one) => one.repository === repository);
+  if (query.snapshot === "latest" && hidden !== undefined)
+    throw new DavitError("unavailable", describeUnreadable(hidden), {
+      hint: `to read an older backup in another repository, use --snapshot ${chosen.id}`,
+    });
   await writeAuditEntry(deps, actor, ACTION, service.name, `reads ${path} from backup ${chosen.id}`);
   const request = { path: located.path, name: query.path.endsWith("/.") ? "." : posix.basename(path) };
   const node = readerNodeOf(world, located.label, located.volume, undefined);
@@ -41,21 +50,8 @@ export async function serveSnapshotFiles(caller: Caller, ref: string, query: Que
     const files = readFiles(caller, located, chosen, { ...request, nodeId: node.id, signal: abort.signal });
     const first = await files.next();
     if (first.done !== true) return toDuplex(framesOf(chosen, first.value, files), abort);
-    throw unreadFileError(first.value === "special" ? "special" : "missing", path, chosen, snapshots);
+    throw unreadFileError(first.value === "special" ? "special" : "missing", path, chosen, list.snapshots);
   });
-}
-
-async function listBackups(
-  { deps, actor }: Caller,
-  { label, volume }: LocatedPath,
-  wantedId: string,
-): Promise<readonly SnapshotView[]> {
-  if (volume !== undefined) return await snapshotViews(deps, actor, volume.id, { wantedId });
-  const { backend, nodeQueries } = deps;
-  if (clusterBackupOf(backend.world().state) === undefined) return [];
-  const list = () => backend.clusterBackups.snapshotsOf(label);
-  const snapshots = await nodeQueries.run(actor, "snapshots of the cluster", label, list);
-  return snapshots.map((one) => ({ ...snapshotView(one), isOfCluster: true }));
 }
 
 type Reading = Omit<SnapshotFilesRequest, "snapshot"> & { readonly nodeId: NodeId; readonly signal: AbortSignal };

@@ -2,6 +2,7 @@
 
 import { confinementOfScopes } from "#auth/roles.ts";
 import type { EarlierBackupsRequest, EarlierBackupsView } from "#contract/volumes/backups.ts";
+import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
 import type { ListingResult } from "#core/backups/presence.ts";
 import { isRepositoryMissing, isWrongPassword } from "#core/backups/volume-backups.ts";
 import { reasonOf } from "#core/base/errors.ts";
@@ -17,10 +18,10 @@ import { requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { encryptSecrets } from "../access/secrets.ts";
-import { findEarlierClusterBackups } from "./cluster-snapshots.ts";
 
 /** For all volumes together. A node may have to install restic first. */
 const SEARCH_TIMEOUT_MS = 60_000;
+const LISTING_TIMEOUT_MS = 10_000;
 
 export async function findEarlierBackups(
   deps: ApiDependencies,
@@ -77,4 +78,24 @@ async function listSnapshots(
       (snapshots) => ({ snapshots }),
       (error: unknown) => ({ error: reasonOf(error) }),
     );
+}
+
+/** Names the new volumes that the cluster's repository has. A broken backup server must not hold up a deployment. */
+async function findEarlierClusterBackups(
+  { backend, options }: ApiDependencies,
+  volumes: readonly string[],
+): Promise<readonly EarlierBackupsView[]> {
+  const backup = clusterBackupOf(backend.world().state);
+  if (backup === undefined || volumes.length === 0) return [];
+  const listing = backend.clusterBackups.newestSnapshots().catch(() => undefined);
+  const newest = await answerWithin(options.clock, LISTING_TIMEOUT_MS, listing, undefined);
+  const { deletedVolume } = backend.world().state;
+  return volumes.flatMap((volume) => {
+    const { id } = newest?.get(volume) ?? {};
+    if (id === undefined) return [];
+    const message = `the volume ${volume} is new, but ${backup.repository} has a backup of it. A deployment does not restore that`;
+    const needsConsent = !deletedVolume.has(volume);
+    const hint = `to get that data, deploy${needsConsent ? " with --yes" : ""}, and then run \`davit volume restore ${volume} --snapshot ${id}\``;
+    return { volume, result: "found", needsConsent, message, hint } as const;
+  });
 }

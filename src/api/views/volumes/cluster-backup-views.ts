@@ -1,7 +1,7 @@
 // Builds the API's view of the backups of the whole cluster.
 
 import type { ClusterBackupView } from "#contract/cluster/backups.ts";
-import { clusterBackupOf, heldNote } from "#core/backups/cluster/entries.ts";
+import { clusterBackupOf, heldNote, selectionOf } from "#core/backups/cluster/entries.ts";
 import { LEFT_OUT } from "#core/backups/cluster/left-out.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
 import { optionalField } from "#core/base/optional-field.ts";
@@ -18,7 +18,10 @@ export function clusterBackupView(
   stackLimit: string | undefined,
 ): ClusterBackupView {
   const backup = clusterBackupOf(state);
-  if (backup === undefined) return { stacks: [] };
+  if (backup === undefined) {
+    const { excluded } = selectionOf(state);
+    return { ...(stackLimit === undefined && excluded.length > 0 && { excluded }), stacks: [] };
+  }
   const { repository, schedule, nextRun, included, excluded, run, lastRun, verification } = backup;
   const stacks = backup.stacks.filter(({ stack }) => stackLimit === undefined || matchesStack(stackLimit, stack));
   return {
@@ -51,12 +54,13 @@ function stackView({ stack, entry, failure }: StackBackup): ClusterBackupView["s
     ...(entry && { at: toIsoTime(entry.atMs) }),
     ...optionalField("failure", failure),
     ...optionalField("pauseMs", entry?.pauseMs && Math.round(entry.pauseMs)),
-    data: data.map(({ kind, name, node, bytes, snapshot }) => ({
+    data: data.map(({ kind, name, node, bytes, snapshot, liveDatabase }) => ({
       kind,
       name,
       node,
       bytes,
       ...optionalField("snapshot", snapshot),
+      ...optionalField("liveDatabase", liveDatabase),
     })),
     warnings,
     notes: [...data.flatMap(heldNote), ...leftOut],

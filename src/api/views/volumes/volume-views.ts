@@ -1,8 +1,7 @@
 // Builds the API views of volumes.
 
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "#contract/volumes/volumes.ts";
-import { deservesBackup } from "#core/backups/protection.ts";
-import { knownBackupTime } from "#core/backups/volume-backups.ts";
+import { lacksBackup, volumeProtectionOf } from "#core/backups/protection.ts";
 import { byName, compareBy, compareText } from "#core/base/compare.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
@@ -39,7 +38,7 @@ import {
 } from "#core/facts/volumes/volume-users.ts";
 import { listOf } from "#core/model/lists.ts";
 import type { PendingDataDeletion } from "#core/model/nodes/host-leftovers.ts";
-import type { Node, Service, Volume } from "#core/model/records.ts";
+import type { Node, Volume } from "#core/model/records.ts";
 import type { State, World } from "#core/model/world.ts";
 import { upgradeWaitReason } from "#core/protocol/volume-operations.ts";
 import { configurationGroupOf } from "#core/volumes/configuration-groups.ts";
@@ -48,7 +47,7 @@ import { answerWithin } from "../../backend/answer-within.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
 import { toIsoTime } from "../base/view-helpers.ts";
-import { volumeBackupView } from "./backup-views.ts";
+import { protectionView, volumeBackupView } from "./backup-views.ts";
 
 const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is back";
 
@@ -139,21 +138,20 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
     ...optionalField("outsidePaths", pin.outsidePaths),
     ...optionalField("copy", standbyCopyView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),
-    ...backupFields(state, volume, services),
+    ...backupFields(state, volume),
     services: [...services, ...servicesWithOldTasksUsing(state, volume, tasks)].map((service) => service.name).sort(),
     ...(formerServices.length > 0 && { formerServices: formerServices.map((service) => service.name).sort() }),
     index,
   };
 }
 
-function backupFields(
-  state: State,
-  volume: Volume,
-  services: readonly Service[],
-): Pick<VolumeView, "backup" | "lacksBackup"> {
-  const backup = volumeBackupView(state, volume);
-  const lacksBackup = knownBackupTime(backup) === undefined && deservesBackup(state, volume, services);
-  return { ...optionalField("backup", backup), ...(lacksBackup && { lacksBackup }) };
+function backupFields(state: State, volume: Volume): Pick<VolumeView, "backup" | "protection" | "lacksBackup"> {
+  const protection = volumeProtectionOf(state, volume);
+  return {
+    ...optionalField("backup", volumeBackupView(state, volume, protection)),
+    ...((volume.originalName ?? volume.perReplica) === undefined && { protection: protectionView(protection) }),
+    ...(protection.data.kind === "volume" && lacksBackup(state, protection) && { lacksBackup: true }),
+  };
 }
 
 export function switchesWithField(

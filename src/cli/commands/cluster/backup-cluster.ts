@@ -52,7 +52,12 @@ export async function backUpCluster(context: CliContext, flags: ClusterBackupFla
     if (flags.to === undefined)
       return flags.json
         ? printJson(context, view)
-        : printResult(context, "This applies from the next backup on. To make one now, run `davit backup`");
+        : printResult(
+            context,
+            view.repository === undefined
+              ? `This data needs no backup: ${view.excluded?.join(", ") ?? "none"}. The cluster has no repository; a later \`davit backup --to REPOSITORY\` leaves that data out`
+              : "This applies from the next backup on. To make one now, run `davit backup`",
+          );
   }
   await runNow(context, flags);
 }
@@ -71,6 +76,7 @@ async function changeSetting(
     ...optionalField("include", include),
     ...optionalField("exclude", exclude),
   };
+  if ((to ?? before.repository) === undefined) return await client("PATCH /v1/cluster-backup", { body });
   printInfo(context, "measuring the data …");
   const preview = await client("POST /v1/cluster-backup/preview", { body });
   (json ? printInfo : printResult)(context, renderPreview(preview));
@@ -152,7 +158,7 @@ function describeStep({
   return stepKind === "removal" ? "removing old backups …" : toSingleLine(`backing up ${step}${amount} …`);
 }
 
-/** Throws unless the run has saved every stack. */
+/** Throws unless the run has saved every stack, and no database may be damaged in it. */
 function printOutcome(context: CliContext, { repository, lastRun, stacks }: ClusterBackupView, json: boolean): void {
   const hint = "remove the cause, and run `davit backup` again";
   if (lastRun?.failure !== undefined)
@@ -181,6 +187,13 @@ function printOutcome(context: CliContext, { repository, lastRun, stacks }: Clus
         })),
         hint,
       },
+    );
+  const live = saved.flatMap(({ data }) => data).flatMap(({ name, liveDatabase }) => (liveDatabase ? name : []));
+  if (live.length > 0)
+    throw new DavitError(
+      "unavailable",
+      `the database in ${live.join(" and ")} may be damaged in this backup, which is kept. All other data is backed up to ${repository}`,
+      { hint },
     );
   if (!json) printResult(context, `the cluster is backed up to ${repository}`);
 }

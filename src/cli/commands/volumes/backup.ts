@@ -4,6 +4,8 @@
 import { buildCommand } from "@stricli/core";
 import { formatAge } from "#client/units.ts";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "#contract/volumes/backups.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { describeUnreadable } from "#core/backups/choose-snapshot.ts";
 import { consistencyLabel } from "#core/backups/consistency.ts";
 import {
   knownBackupTime,
@@ -150,7 +152,7 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
       ),
       ...LOGIN_FLAGS,
       verify: booleanFlag(
-        "verify the newest backup instead: restore it beside the volume, compare them, start the service's image on the restored data, and delete that data",
+        "verify the last good backup instead, also one of the whole cluster: restore it beside the volume, compare them, start the service's image on the restored data, and delete that data",
       ),
       force: booleanFlag(
         "back up even an empty volume, a new volume whose repository has older backups, or to a repository that is gone; the 'keep' setting may then delete the older backups",
@@ -170,10 +172,14 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
     const requested = verify
       ? await client("POST /v1/volumes/{ref}/backup/verify", { ref })
       : await client("POST /v1/volumes/{ref}/backup", { ref, body });
-    if (await waitForRun(this, ref, requested, flags))
-      await printTransferOutcome(this, (await client("GET /v1/volumes/{ref}", { ref })).id, [
-        verify ? "volume.backup_verified" : "volume.backed_up",
-      ]);
+    if (!(await waitForRun(this, ref, requested, flags))) return;
+    const { id, protection } = await client("GET /v1/volumes/{ref}", { ref });
+    await printTransferOutcome(this, id, [verify ? "volume.backup_verified" : "volume.backed_up"]);
+    const newest = protection?.newerLive ?? protection?.last;
+    if (!verify && newest?.liveDatabase !== undefined)
+      throw new DavitError("unavailable", `the database in ${ref} may be damaged in this backup, which is kept`, {
+        hint: `remove the cause, and run \`davit volume backup ${ref}\` again`,
+      });
   },
 });
 
@@ -230,8 +236,9 @@ export const volumeSnapshots = buildCommand<
     const errors: DavitError[] = [];
     for (const { id, name } of volumes) {
       try {
-        for (const snapshot of await client("GET /v1/volumes/{ref}/snapshots", { ref: id, ...nodeField }))
-          snapshots.push({ volume: name, ...snapshot });
+        const list = await client("GET /v1/volumes/{ref}/backups", { ref: id, ...nodeField });
+        snapshots.push(...list.snapshots.map((snapshot) => ({ volume: name, ...snapshot })));
+        for (const one of list.unreadable) printInfo(this, `warning: ${name}: ${describeUnreadable(one)}`);
       } catch (error) {
         if (!(error instanceof DavitError)) throw error;
         const hint = optionalField("hint", error.hint);
@@ -371,8 +378,11 @@ function hasSucceeded({ run }: VolumeBackupView, { lastAt = "", verifiedAt = "" 
  * Formats a table cell with the age of the last backup and any problem. `obstacles` are the reasons why backups cannot
  * work.
  */
-export function renderBackup(backup: VolumeBackupView, nowMs: number): string {
-  const lastAt = knownBackupTime(backup);
+export function renderBackup(volume: VolumeView, nowMs: number): string {
+  const { backup = {}, protection } = volume;
+  const { last, state, failures: [firstFailure] = [] } = protection ?? {};
+  if ((volume.backup ?? last) === undefined && state !== "failed") return "";
+  const lastAt = last?.at ?? knownBackupTime(backup);
   const { failures = [], obstacles: [obstacle] = [], warnings: [warning] = [], run } = backup;
   const failure = failures.find((candidate) => isUnresolvedFailure(candidate, backup));
   const age = lastAt === undefined ? "never" : `${formatAge(lastAt, nowMs)} ago`;
@@ -381,5 +391,7 @@ export function renderBackup(backup: VolumeBackupView, nowMs: number): string {
   if (run?.isOverdue === true) return `${age}, overdue: ${run.message ?? "the next backup is waiting"}`;
   if (obstacle !== undefined) return `${age}, cannot work: ${truncate(obstacle, MAX_MESSAGE_COLUMNS)}`;
   if (failure !== undefined) return `${age}, ${failure.kind} failed: ${truncate(failure.message, MAX_MESSAGE_COLUMNS)}`;
+  if (state === "failed") return `${age}, backup failed: ${truncate(firstFailure?.message ?? "", MAX_MESSAGE_COLUMNS)}`;
+  if (state === "live_database") return `${age}, warning: the newest backup may have a damaged database`;
   return warning === undefined ? age : `${age}, warning: ${truncate(warning, MAX_MESSAGE_COLUMNS)}`;
 }

@@ -77,7 +77,7 @@ function renderVolumes(
   width?: number,
 ): string {
   const rows = volumes.map((volume) => {
-    const { name, driver, services = [], backup, replaced, transfer } = volume;
+    const { name, driver, services = [], replaced, transfer } = volume;
     const copies = describeCopies(volume, nowMs);
     const locations = [...copies.map(({ label }) => label), ...(transfer ? [renderTransferTarget(transfer)] : [])];
     return [
@@ -87,7 +87,7 @@ function renderVolumes(
       copies.map(({ node }) => renderSize(sizes, name, node)).join(", ") || "-",
       services.join(", ") ||
         (replaced === undefined ? "-" : `- (old data, set aside ${formatAge(replaced.at, nowMs)} ago)`),
-      backup === undefined ? "" : renderBackup(backup, nowMs),
+      renderBackup(volume, nowMs),
     ];
   });
   return renderTable(["NAME", "DRIVER", "DATA ON", "SIZE", "SERVICES", "LAST BACKUP"], rows, width, ["DRIVER"]);

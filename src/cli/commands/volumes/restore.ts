@@ -52,7 +52,7 @@ export const volumeRestore = buildCommand<RestoreFlags, string[], CliContext>({
   parameters: {
     positional: VOLUME_REFS,
     flags: {
-      snapshot: stringFlag("ID", "ID of the backup (default: the newest)"),
+      snapshot: stringFlag("ID", "ID of the backup (default: the last good one)"),
       node: { ...NODE_FLAG, brief: "node to restore it to (default: the volume's current node)" },
       ...SOURCE_FLAGS,
       deletePrevious: DELETE_PREVIOUS_FLAG,
@@ -183,7 +183,7 @@ async function prepareQuestion(
 ): Promise<string> {
   const parts: string[] = [];
   for (const { ref, volume } of restored)
-    parts.push(`of ${ref} with ${await checkBackup(context, ref, choice, volume?.backup)}`);
+    parts.push(`of ${ref} with ${await checkBackup(context, ref, choice, volume)}`);
   for (const { name } of emptied) {
     printInfo(context, `warning: ${name} has no backup, so it starts EMPTY. Its data stays on its node as old data`);
     parts.push(`of ${name} with an empty volume`);

@@ -59,8 +59,9 @@ export async function warnOfUnmetConstraints(
   for (const warning of restoreTargetWarnings(placements.flat(), node)) printInfo(context, `warning: ${warning}`);
 }
 
-export function warnIfTargetHasBackups(context: CliContext, { name, backup }: VolumeView, target: string): void {
-  if (backup?.repository?.startsWith(`${target}:`) === true)
+export function warnIfTargetHasBackups(context: CliContext, { name, protection }: VolumeView, target: string): void {
+  const { plans = [] } = protection ?? {};
+  if (plans.length > 0 && plans.every(({ repository }) => repository.startsWith(`${target}:`)))
     printInfo(
       context,
       `warning: the backups of ${name} are on ${target} too, so the loss of that node would take both`,

@@ -2,8 +2,9 @@
 // backup. The snapshot of a failed backup is tagged as incomplete, so that the retention policy never keeps it in place
 // of a complete one.
 
+import { preferCrashConsistent } from "#core/backups/consistency.ts";
+import type { BackupMeasures } from "#core/backups/data-loss.ts";
 import { foreignSnapshotWarning, newestForeignSnapshot, seenSnapshotIds } from "#core/backups/foreign-snapshots.ts";
-import type { BackupMeasures } from "#core/backups/plan-backup.ts";
 import { recentBackups } from "#core/backups/recent-backups.ts";
 import {
   emptyVolumeErrorMessage,
@@ -77,8 +78,8 @@ export type ResticClient = Pick<RepositoryClient, "requireInstalled" | "readFile
     snapshot: string,
     deletableFingerprint?: string,
   ) => Promise<Snapshot>;
-  /** Restores the newest backup temporarily, compares it with the volume, and deletes the restored data. */
-  readonly verify: (target: BackupTarget, options?: VerifyOptions) => Promise<VerifyResult>;
+  /** Restores a backup (default: the newest) temporarily, compares it with the volume, and deletes the restored data. */
+  readonly verify: (target: BackupTarget, options?: VerifyOptions, snapshot?: string) => Promise<VerifyResult>;
 };
 
 /**
@@ -129,9 +130,9 @@ export function createResticClient(client: RepositoryClient): ResticClient {
       await repository.run("restoreSnapshot", { volume, snapshot, deletableFingerprint, offersDeletion: true });
       return snapshot;
     },
-    verify: async (target, options) => {
+    verify: async (target, options, snapshotRef = "latest") => {
       const repository = await openRepository(client, target);
-      const snapshot = await findSnapshot(repository, "latest", "verify");
+      const snapshot = await findSnapshot(repository, snapshotRef, "verify");
       return await repository.run("verifySnapshot", { ...options, volume: target.sourceVolumeName, snapshot });
     },
   };
@@ -360,7 +361,10 @@ async function listSnapshots({ target, run }: Repository, listed?: readonly Snap
 }
 
 /** Measures the newest snapshots whose size is unknown. If a measurement fails, the size stays undefined. */
-async function withSizes({ run }: Repository, snapshots: readonly Snapshot[]): Promise<readonly Snapshot[]> {
+export async function withSizes(
+  { run }: Pick<Repository, "run">,
+  snapshots: readonly Snapshot[],
+): Promise<readonly Snapshot[]> {
   const sizes = new Map<string, number | undefined>();
   for (const { id } of snapshots.filter(({ bytes }) => bytes === undefined).slice(-MAX_MEASUREMENTS))
     sizes.set(id, await run("measureSnapshot", { snapshot: id }).catch(() => undefined));
@@ -387,8 +391,8 @@ async function findSnapshot(
       `the IDs of ${matches.length} backups start with ${snapshotRef}: write the whole ID`,
     );
   const newest = matches.at(-1);
-  const chosen =
-    newest && snapshotRef === "latest" ? lastBackupOf(repository.target, newest, snapshots, purpose) : newest;
+  const last = newest && snapshotRef === "latest" && lastBackupOf(repository.target, newest, snapshots, purpose);
+  const chosen = last ? soundBackupUpTo(last, snapshots) : newest;
   const [snapshot] = await withSizes(repository, chosen === undefined ? [] : [chosen]);
   if (snapshot !== undefined) return snapshot;
   if (snapshots.length === 0) throw new DavitError("not_found", `the repository has no backup of ${sourceVolumeName}`);
@@ -398,6 +402,11 @@ async function findSnapshot(
       ? `each backup is marked as incomplete, because a file could not be read or another step failed. To restore one anyway: \`davit volume restore ${sourceVolumeName} --snapshot ${snapshots.at(-1)?.id}\``
       : `the repository has no backup ${snapshotRef} of ${sourceVolumeName}: see \`davit volume snapshots ${sourceVolumeName}\``,
   );
+}
+
+function soundBackupUpTo(last: Snapshot, snapshots: readonly Snapshot[]): Snapshot {
+  const { chosen, newerLive } = preferCrashConsistent(snapshots.slice(0, snapshots.indexOf(last) + 1));
+  return newerLive === last ? (chosen ?? last) : last;
 }
 
 /**

@@ -30,6 +30,8 @@ export type ClusterData = DataName & {
   readonly services: readonly Service[];
   readonly volume?: Volume;
   readonly leftOut?: LeftOutCause | undefined;
+  /** For excluded data: why it would be left out without that. */
+  readonly leftOutAnyway?: LeftOutCause | undefined;
   readonly isIncluded?: boolean;
 };
 
@@ -57,6 +59,16 @@ export function clusterDataOf(state: State, selection: Selection): readonly Clus
   );
 }
 
+/** Also describes a volume that `clusterDataOf` omits, such as one that its node has not created yet. */
+export function dataOfVolume(state: State, volume: Volume, selection: Selection): ClusterData {
+  const [data] = volumeData(state, volume);
+  if (data !== undefined) return select(state, data, selection);
+  const { id, originalName, driverOpts } = volume;
+  const isPlain = (originalName ?? driverOpts["device"]) === undefined;
+  const place = isPlain && placeOn(state, dataNodesOf(pinOf(state, id))[0]);
+  return select(state, { ...unplacedData(state, volume), ...place }, selection);
+}
+
 export function isSameData(a: DataName, b: DataName): boolean {
   return a.kind === b.kind && a.name === b.name && (a.kind !== "host_folder" || a.node === b.node);
 }
@@ -75,11 +87,17 @@ function placeOn(state: State, nodeId: NodeId | undefined): Pick<ClusterData, "n
   return { nodeId, node: (state.node.get(nodeId ?? "") ?? state.removedNode.get(nodeId ?? ""))?.name ?? "" };
 }
 
-function volumeData(state: State, volume: Volume): readonly ClusterData[] {
-  const { id, name, driverOpts, originalName } = volume;
+function unplacedData(state: State, volume: Volume): ClusterData {
+  const { name } = volume;
   const services = servicesMounting(state, volume).filter(({ oneOffSourceId }) => oneOffSourceId === undefined);
   const stack = volume.stack ?? services.map(stackOf)[0] ?? name;
-  const data = { kind: "volume", name, source: name, node: "", stack, services, volume } as const;
+  return { kind: "volume", name, source: name, node: "", stack, services, volume };
+}
+
+function volumeData(state: State, volume: Volume): readonly ClusterData[] {
+  const { id, driverOpts, originalName } = volume;
+  const data = unplacedData(state, volume);
+  const { services } = data;
   if (!isNodeLocalVolume(volume)) return services.length === 0 ? [] : [{ ...data, leftOut: "other_storage" }];
   const pin = pinOf(state, id);
   const [nodeId, ...others] = dataNodesOf(pin);
@@ -169,7 +187,7 @@ function imageData(state: State, service: Service): readonly ClusterData[] {
 function select(state: State, data: ClusterData, { repository, included, excluded }: Selection): ClusterData {
   const isIncluded = namesOf(data).some((name) => included.includes(name));
   const isExcluded = [...namesOf(data), data.stack].some((name) => excluded.includes(name));
-  if (isExcluded && !isIncluded) return { ...data, leftOut: "excluded" };
+  if (isExcluded && !isIncluded) return { ...data, leftOut: "excluded", leftOutAnyway: data.leftOut };
   if (data.leftOut !== undefined && !(isIncluded && LEFT_OUT[data.leftOut].canInclude)) return data;
   const place = parseRepository(repository);
   const isLocal = place?.kind === "directory" || (place?.kind === "node" && place.node === data.node);

@@ -11,11 +11,18 @@ import {
   type StackEntry,
 } from "../../model/cluster/cluster-backup.ts";
 import { findCluster, type State } from "../../model/world.ts";
-import { type ClusterData, clusterDataOf, isSameData } from "./data.ts";
+import { suggestsDataLoss } from "../data-loss.ts";
+import { type ClusterData, clusterDataOf, isSameData, type Selection } from "./data.ts";
 
 export function clusterBackupOf(state: Pick<State, "cluster">): ClusterBackup | undefined {
   const backup = findCluster(state)?.backup;
   return backup?.isOff === true ? undefined : backup;
+}
+
+/** What a user has included or excluded also counts while the cluster has no repository. */
+export function selectionOf(state: State): Selection {
+  const { included = [], excluded = [] } = findCluster(state)?.backup ?? {};
+  return clusterBackupOf(state) ?? { repository: "", included, excluded, stacks: [] };
 }
 
 type Entries = Pick<ClusterBackup, "stacks">;
@@ -45,12 +52,10 @@ export function updateEntriesOf(state: State): readonly StackEntry[] {
   );
 }
 
-/** Returns the last backup of a volume that the cluster's backups have, also if it is one from before an update. */
-export function savedVolumeOf(state: State, name: string): ReturnType<typeof findSaved> {
+/** Returns what the cluster's backups have last saved of the data, also before an update. */
+export function lastSavedOf(state: State, data: DataName): ReturnType<typeof findSaved> {
   const backup = clusterBackupOf(state);
-  const saved =
-    backup && newestIn([...entriesOf(backup), ...updateEntriesOf(state)], { kind: "volume", name, node: "" });
-  return saved?.snapshot === undefined ? undefined : saved;
+  return backup && newestIn([...entriesOf(backup), ...updateEntriesOf(state)], data);
 }
 
 /** Growth never drops a folder that has been saved before. */
@@ -60,7 +65,7 @@ export function isTooLarge(backup: Entries, data: ClusterData, facts: DataFacts)
 }
 
 /** Like `clusterDataOf`, with the folders that the last run has found too large. */
-export function knownDataOf(state: State, backup: ClusterBackup): readonly ClusterData[] {
+export function knownDataOf(state: State, backup: Selection): readonly ClusterData[] {
   const large = entriesOf(backup).flatMap(({ largeFolders = [] }) => largeFolders);
   return clusterDataOf(state, backup).map((data) =>
     data.leftOut === undefined && data.isIncluded !== true && large.some((one) => isSameData(one, data))
@@ -85,7 +90,7 @@ export function missingDataError(
 export function heldAfter(previous: SavedData | undefined, bytes: number, isForced: boolean): SavedData["held"] {
   const last = previous?.snapshot === undefined ? undefined : { snapshot: previous.snapshot, bytes: previous.bytes };
   const full = (isForced ? undefined : previous?.held) ?? last;
-  return full !== undefined && bytes < full.bytes / 2 ? full : undefined;
+  return full !== undefined && suggestsDataLoss(full, { bytes }) ? full : undefined;
 }
 
 export function heldNote({ name, bytes, held }: SavedData): readonly string[] {

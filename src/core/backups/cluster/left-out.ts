@@ -3,12 +3,21 @@
 import { formatBytes } from "../../base/format-bytes.ts";
 import { MAX_FOLDER_BYTES } from "../../model/cluster/cluster-backup.ts";
 
-/** Unless the data `startsEmpty`, its services wait after a rebuild. */
-type LeftOut = { readonly reason: string; readonly canInclude: boolean; readonly startsEmpty: boolean };
+/**
+ * Unless the data `startsEmpty`, its services wait after a rebuild. It `isAtRisk` if a service needs it, and only its
+ * node has it.
+ */
+type LeftOut = {
+  readonly reason: string;
+  readonly canInclude: boolean;
+  readonly startsEmpty: boolean;
+  readonly isAtRisk: boolean;
+};
 
-const onRequest = (reason: string): LeftOut => ({ reason, canInclude: true, startsEmpty: false });
-const awaited = (reason: string): LeftOut => ({ reason, canInclude: false, startsEmpty: false });
-const dispensable = (reason: string): LeftOut => ({ reason, canInclude: false, startsEmpty: true });
+const onRequest = (reason: string): LeftOut => ({ reason, canInclude: true, startsEmpty: false, isAtRisk: true });
+const outOfReach = (reason: string): LeftOut => ({ ...onRequest(reason), canInclude: false });
+const awaited = (reason: string): LeftOut => ({ ...outOfReach(reason), isAtRisk: false });
+const dispensable = (reason: string): LeftOut => ({ ...awaited(reason), startsEmpty: true });
 
 export const LEFT_OUT = {
   large: onRequest(`it is larger than ${formatBytes(MAX_FOLDER_BYTES)}`),
@@ -17,10 +26,10 @@ export const LEFT_OUT = {
   read_only: awaited("it is mounted read-only"),
   share: awaited("it is on a network share"),
   device: awaited("it is a device of its host"),
-  placeholder: awaited("its path has a placeholder"),
-  repository: awaited("the backups are inside it"),
-  edge: awaited("it is on an edge node"),
-  excluded: { reason: "it is excluded", canInclude: true, startsEmpty: true },
+  placeholder: outOfReach("its path has a placeholder"),
+  repository: outOfReach("the backups are inside it"),
+  edge: outOfReach("it is on an edge node"),
+  excluded: { ...onRequest("it is excluded"), startsEmpty: true },
   other_storage: dispensable("a file server or a driver keeps it"),
   logs: dispensable("it is a folder for logs"),
   preview: dispensable("it belongs to a preview"),

@@ -4,6 +4,8 @@
 
 import type { ListedSnapshot } from "../../model/cluster/cluster-backup.ts";
 import type { Cluster } from "../../model/records.ts";
+import { newestForeignBackup } from "../foreign-snapshots.ts";
+import { recentBackups } from "../recent-backups.ts";
 
 /** No volume can have these names, which are the labels of the other snapshots. */
 export const INDEX_LABEL = "_index";
@@ -68,9 +70,10 @@ export function indexTags(
 
 /** Whether the newest index is that of another cluster, apart from the one from which this cluster was rebuilt. */
 export function hasOtherWriter(listing: readonly ListedSnapshot[], cluster: Pick<Cluster, "id" | "origin">): boolean {
-  const index = newestIndex(listing);
-  if (index === undefined || valuesOf(index, "cluster").includes(writerIdOf(cluster))) return false;
-  return !valuesOf(index, "run").some((run) => run.split("/")[1] === cluster.origin?.runId);
+  const isOwn = (index: ListedSnapshot): boolean =>
+    valuesOf(index, "cluster").includes(writerIdOf(cluster)) ||
+    valuesOf(index, "run").some((run) => run.split("/")[1] === cluster.origin?.runId);
+  return newestForeignBackup(indexesIn(listing), isOwn) !== undefined;
 }
 
 /** Returns the IDs that each index names, oldest first. */
@@ -96,8 +99,8 @@ export function expiredSnapshots(
       .slice(-count)
       .flatMap((same) => same.slice(-1)),
   );
-  const recent = indexes.filter(({ atMs }) => Math.abs(newest.atMs - atMs) < KEEP_ALL_MS);
-  const kept = [...ofPeriods, ...recent];
+  const latest = indexes.filter(({ atMs }) => Math.abs(newest.atMs - atMs) < KEEP_ALL_MS);
+  const kept = [...ofPeriods, ...latest, ...recentBackups(indexes, newest.id)];
   const spared = new Set([...kept.map(({ id }) => id), ...neededSnapshots(kept), ...others]);
   return listing.filter(({ id }) => !spared.has(id)).map(({ id }) => id);
 }

@@ -72,10 +72,15 @@ export function checkRepositorySettings({ repository, login }: RepositorySetting
 export function changedBackup(state: State, change: BackupChange, context: CommandContext): ClusterBackup {
   checkIsNoRehearsal(state);
   const { isOff: _isOff, ...before } = clusterOf(state).backup ?? {};
-  const repository = change.repository ?? requireBackup(state).repository;
   const earlier: Partial<ClusterBackup> = before;
   const { included = [], excluded = [], schedule = DEFAULT_SCHEDULE } = earlier;
   const [include, exclude] = [change.include, change.exclude].map((names = []) => names.map(plainName));
+  // Without a repository, a user can only say which data needs no backup, and take that back.
+  const staysOff =
+    (change.repository ?? change.login ?? change.schedule ?? clusterBackupOf(state)) === undefined &&
+    (change.include ?? change.exclude) !== undefined &&
+    (include ?? []).every((name) => excluded.includes(name));
+  const repository = change.repository ?? (staysOff ? (earlier.repository ?? "") : requireBackup(state).repository);
   const fresh = { login: {}, verification: { atMs: context.nowMs }, stacks: [], images: [] };
   const next: ClusterBackup = {
     ...fresh,
@@ -85,8 +90,9 @@ export function changedBackup(state: State, change: BackupChange, context: Comma
     schedule: change.schedule ?? schedule,
     included: withNames(included, include, exclude),
     excluded: withNames(excluded, exclude, include),
+    ...(staysOff && { isOff: true }),
   };
-  checkRepositorySettings(next);
+  if (!staysOff) checkRepositorySettings(next);
   checkSchedule(next, context);
   checkNames(state, next, { include, exclude }, [...included, ...excluded]);
   return next;
@@ -145,7 +151,10 @@ function checkNames(
 export function changeBackup(change: BackupChange): Command<ClusterBackup> {
   return (state, context) => {
     const backup = changedBackup(state, change, context);
-    const message = `the cluster is backed up to ${backup.repository}, with the schedule ${backup.schedule.cron}`;
+    const message =
+      backup.isOff === true
+        ? `this data needs no backup: ${backup.excluded.join(", ") || "none"}`
+        : `the cluster is backed up to ${backup.repository}, with the schedule ${backup.schedule.cron}`;
     return saveBackup(state, backup, backup, [backupEvent(state, "backup_set", message)]);
   };
 }

@@ -40,8 +40,9 @@ export function recordVerification(completed: CompletedVerification): Update {
       ...(expectedStarts.length > 0 && { expectedStarts }),
     };
     const record = { ...withoutRun(backupRecordOf(state, id), runId, "verify"), lastVerification };
+    const snapshot = backupRecordOf(state, id).run?.snapshot ?? record.lastBackup?.lastConsistent?.snapshot;
     const message = (name: string): string =>
-      `the newest backup of volume ${name} can be restored: ${files} files restored; ${describeStarts(completed)}`;
+      `${snapshot === undefined ? "the newest backup" : `backup ${snapshot}`} of volume ${name} can be restored: ${files} files restored; ${describeStarts(completed)}`;
     return saveWithEvent(state, record, "volume.backup_verified", message);
   };
 }

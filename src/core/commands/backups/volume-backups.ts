@@ -1,11 +1,11 @@
 // Defines the commands that request a volume backup, verification or restore. A run is a stored record, so it survives
 // a coordinator restart. `VolumeBackupController` executes runs. Pure.
 
-import { clusterBackupOf } from "../../backups/cluster/entries.ts";
+import { checkSnapshotId } from "../../backups/choose-snapshot.ts";
 import { checkLoginFits, loginOf, secretNamesOf } from "../../backups/login.ts";
 import { putBackupRecord } from "../../backups/ownership.ts";
-import { restoredBackupOf } from "../../backups/protection.ts";
-import { backupRecordOf, repositoryOf } from "../../backups/volume-backups.ts";
+import { volumeProtectionOf } from "../../backups/protection.ts";
+import { backupRecordOf, repositoryOf, restoredBackupOf } from "../../backups/volume-backups.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
@@ -65,6 +65,9 @@ export function backUpVolume(input: BackUpInput): Command<Volume> {
       throw new DavitError("invalid_input", `${prefix}: '${repository}' is not a valid backup repository`, {
         hint: `write one of ${REPOSITORY_FORMS}`,
       });
+    const named = parseRepository(repository ?? "");
+    if (named?.kind === "node" && !state.node.values().some(({ name }) => name === named.node))
+      throw new DavitError("not_found", `${prefix}: there is no node ${named.node}`, { hint: "see `davit node ls`" });
     if (repository !== undefined && volume.backup !== undefined && volume.backup.repository !== repository)
       throw new DavitError(
         "conflict",
@@ -77,7 +80,7 @@ export function backUpVolume(input: BackUpInput): Command<Volume> {
     if (place === undefined)
       throw new DavitError("conflict", `${prefix}: it has no backup repository`, {
         hint:
-          clusterBackupOf(state) === undefined
+          volumeProtectionOf(state, volume).plans.length === 0
             ? `name a repository: \`davit volume backup ${volume.name} --to NODE:/PATH\``
             : "to back it up with the whole cluster, run `davit backup`",
       });
@@ -113,18 +116,21 @@ function withRepository(volume: Volume, before: VolumeBackup, backup: BackupSpec
   return { ...before, repository, login };
 }
 
-/** Requests a test restore of the newest backup. */
-export function verifyBackup({ ref, worldOf }: BackupCommandInput): Command<Volume> {
+/** Requests a trial restore of the volume's own last backup, or of `chosen`. */
+export function verifyBackup(
+  { ref, worldOf }: BackupCommandInput,
+  chosen?: Pick<BackupRun, "snapshot" | "source">,
+): Command<Volume> {
   return (state, context) => {
     const { volume, node } = resolveDataSource(state, { ref, worldOf }, "try a restore of");
     const before = backupRecordOf(state, volume.id);
-    if (before.lastBackup === undefined) checkHasOtherBackup(volume, before);
-    return requestRun(before, volume, { kind: "verify", nodeId: node.id }, context);
+    if ((chosen ?? before.lastBackup) === undefined) checkHasOtherBackup(state, volume, before);
+    return requestRun(before, volume, { kind: "verify", nodeId: node.id, ...chosen }, context);
   };
 }
 
 /** A backup that this coordinator has not made can be verified if it is in the volume's repository, whose login it has. */
-function checkHasOtherBackup(volume: Volume, record: VolumeBackup): void {
+function checkHasOtherBackup(state: State, volume: Volume, record: VolumeBackup): void {
   const backup = record.newerBackup ?? restoredBackupOf(record);
   const repository = repositoryOf(volume, record);
   if (backup !== undefined && backup.repository === repository) return;
@@ -133,8 +139,9 @@ function checkHasOtherBackup(volume: Volume, record: VolumeBackup): void {
       ? "it has no backup yet"
       : `its only backup is in ${backup.repository}, which is not set as its repository`;
   const to = repository === undefined ? ` --to ${backup?.repository ?? "NODE:/PATH"}` : "";
+  const isOfCluster = (backup ?? repository) === undefined && volumeProtectionOf(state, volume).plans.length > 0;
   throw new DavitError("conflict", `cannot try a restore of ${volume.name}: ${reason}`, {
-    hint: `make one: \`davit volume backup ${volume.name}${to}\``,
+    hint: `make one: ${isOfCluster ? "`davit backup`" : `\`davit volume backup ${volume.name}${to}\``}`,
   });
 }
 
@@ -187,10 +194,7 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
     const volume = findByNameOrId("volume", state.volume.values(), ref);
     const prefix = `cannot restore ${volume.name}`;
     const before = backupRecordOf(state, volume.id);
-    if (!/^(latest|[0-9a-f]{4,64})$/.test(snapshot))
-      throw new DavitError("invalid_input", `${prefix}: '${snapshot.slice(0, 80)}' is not a backup ID`, {
-        hint: `see them: \`davit volume snapshots ${volume.name}\``,
-      });
+    checkSnapshotId(volume.name, snapshot);
     if (source === undefined && repositoryOf(withLastUsedBackupSettings(volume, before), before) === undefined)
       throw new DavitError("conflict", `${prefix}: davit knows no backups of it`, {
         hint: `if a repository has some, name it: \`davit volume restore ${volume.name} --from PLACE\``,

@@ -1,6 +1,7 @@
 // Renders the line of the overview that names the data without a backup.
 
 import type { VNode } from "preact";
+import type { StatusView } from "#contract/monitoring/status.ts";
 import { type Cluster, sortedByName } from "../../model/cluster.ts";
 import { backupAdvice, dataWithoutBackup } from "../../model/data-without-backup.ts";
 import { isAdmin, useAsyncValue, useLastEvent } from "../data/live.ts";
@@ -9,10 +10,14 @@ import { href } from "./components.tsx";
 
 const MAX_NAMED_DATA = 8;
 
-export function DataWithoutBackup({ cluster }: { readonly cluster: Cluster }): VNode | null {
+export function useStatus(cluster: Cluster): StatusView | undefined {
   // A service has data on a host once it has run, which only the events of its tasks tell.
   const startedCount = [...cluster.services.values()].filter(({ healthy }) => healthy > 0).length;
-  const { value: status } = useAsyncValue(() => callApi("GET /v1/status", {}), [useLastEvent(), startedCount]);
+  return useAsyncValue(() => callApi("GET /v1/status", {}), [useLastEvent(), startedCount]).value;
+}
+
+export function DataWithoutBackup({ cluster }: { readonly cluster: Cluster }): VNode | null {
+  const status = useStatus(cluster);
   const volumes = sortedByName(cluster.volumes.values()).flatMap(({ name, lacksBackup }) => (lacksBackup ? name : []));
   const data = dataWithoutBackup(volumes, status);
   if (data.length === 0) return null;

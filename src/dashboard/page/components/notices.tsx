@@ -46,11 +46,23 @@ type Page = `${(typeof KINDS_WITH_PAGE)[number]}s`;
 
 type NoticesProps = { readonly cluster: Cluster; readonly page?: Page; readonly name?: string };
 
+/** The problems of the cluster's backups have the coordinator as their subject. */
+const BACKUP_KINDS: readonly ClusterProblem["kind"][] = [
+  "backup_failed",
+  "backup_overdue",
+  "backup_degraded",
+  "data_without_backup",
+];
+
 /** Shows all notices, or only those for the given page and name. */
 export function Notices({ cluster, page, name }: NoticesProps): VNode {
   const matches = (noticePage: string, noticeName: string): boolean =>
     (page ?? noticePage) === noticePage && (name ?? noticeName) === noticeName;
-  const problems = problemsOf(cluster).filter(({ subject }) => matches(`${subject.kind}s`, subject.name));
+  const problems = problemsOf(cluster).filter(
+    ({ kind, subject }) =>
+      matches(`${subject.kind}s`, subject.name) ||
+      (page === "volumes" && name === undefined && BACKUP_KINDS.includes(kind)),
+  );
   const rollouts = [...cluster.rollouts.values()].filter(
     (item) => item.isUnderWay && matches("services", item.service),
   );

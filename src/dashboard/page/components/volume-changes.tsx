@@ -11,7 +11,7 @@ import { promotionWarnings } from "#core/facts/volumes/promotion-warnings.ts";
 import { restoreTargetWarnings } from "#core/facts/volumes/restore-warnings.ts";
 import { type Cluster, sortedByName } from "../../model/cluster.ts";
 import { volumeTrouble } from "../../model/volume-trouble.ts";
-import { mayChange, nowMs, useAsyncValue } from "../data/live.ts";
+import { isAdmin, mayChange, nowMs, useAsyncValue } from "../data/live.ts";
 import { callApi } from "../data/socket.ts";
 import { Store } from "../data/store.ts";
 import { DateTime, DefinitionList, FailureNotice } from "./components.tsx";
@@ -30,10 +30,14 @@ export function mayStartOperation(volume: VolumeView): boolean {
   return mayChange(volume) && volume.backup?.run === undefined && volume.transfer === undefined;
 }
 
-/** Returns undefined for a volume that has no data of its own on a node. */
-export function backupAction({ id: ref, name, nodes, driver, replaced, backup }: VolumeView): DialogAction | undefined {
+/** Returns undefined for a volume that has no data of its own on a node, or that only an admin can back up. */
+export function backupAction(volume: VolumeView): DialogAction | undefined {
+  const { id: ref, name, nodes, driver, replaced, backup, protection } = volume;
   if (nodes.length === 0 || driver !== "local" || replaced !== undefined) return undefined;
+  const [plan] = protection?.plans ?? [];
+  if (plan?.isOfCluster === true) return clusterBackupAction(plan.repository);
   const repository = backup?.repository;
+  const mayBeMistyped = backup?.cron === undefined && protection?.failures.some((one) => one.repository === repository);
   return {
     buttonLabel: "Back up now",
     subject: name,
@@ -42,7 +46,7 @@ export function backupAction({ id: ref, name, nodes, driver, replaced, backup }:
     fields: (
       <>
         {nodes.length > 1 && <NodeField label="Back up the data on" names={nodes} />}
-        {repository === undefined && <RepositoryField />}
+        {(repository === undefined || mayBeMistyped) && <RepositoryField value={repository} />}
       </>
     ),
     run: (field) => {
@@ -53,12 +57,30 @@ export function backupAction({ id: ref, name, nodes, driver, replaced, backup }:
   };
 }
 
-function RepositoryField(): VNode {
+function clusterBackupAction(repository: string): DialogAction | undefined {
+  if (!isAdmin()) return undefined;
+  return {
+    buttonLabel: "Back up now",
+    subject: "the whole cluster",
+    effectText: `davit backs up all stacks to ${repository}. Their services may pause briefly.`,
+    successMessage: "The backup of the cluster has started",
+    run: () => callApi("POST /v1/cluster-backup/runs", { body: {} }),
+  };
+}
+
+function RepositoryField({ value }: { readonly value: string | undefined }): VNode {
   return (
     <>
       <label>
         Repository
-        <input name="repository" required placeholder="NODE:/srv/backups" autocapitalize="off" spellcheck={false} />
+        <input
+          name="repository"
+          defaultValue={value}
+          required
+          placeholder="NODE:/srv/backups"
+          autocapitalize="off"
+          spellcheck={false}
+        />
       </label>
       <p class="dim">
         Name a folder of another node, so that the backups survive the loss of this one. They are encrypted, and the
@@ -95,7 +117,7 @@ export function testRestoreAction({ id: ref, name, backup }: VolumeView): Dialog
     confirmLabel: "Test",
     subject: name,
     effectText:
-      "davit restores the newest backup beside the volume, compares the two, tries to start its services on the copy, and deletes the copy. The volume does not change, but its disk needs space for the copy.",
+      "davit restores the last good backup beside the volume, compares the two, tries to start its services on the copy, and deletes the copy. The volume does not change, but its disk needs space for the copy.",
     successMessage: `The test restore of ${name} has started`,
     run: () => startOperation(ref, callApi("POST /v1/volumes/{ref}/backup/verify", { ref })),
   };

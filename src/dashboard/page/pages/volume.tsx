@@ -4,12 +4,20 @@ import type { VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
 import type { EventView } from "#contract/cluster/system.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { describeUnreadable } from "#core/backups/choose-snapshot.ts";
 import { consistencyLabel } from "#core/backups/consistency.ts";
-import { knownBackupTime } from "#core/backups/volume-backups.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
-import { backupStatus, progressOf, lastOperationResult } from "../../model/backups.ts";
+import {
+  backupStatus,
+  progressOf,
+  lastOperationResult,
+  nextBackupAt,
+  protectionNotes,
+  repositoriesOf,
+} from "../../model/backups.ts";
 import { type Cluster, problemsOf, sortedByName } from "../../model/cluster.ts";
 import { runStatus, serviceStatus } from "../../model/status.ts";
+import { describeLoss } from "../../model/volume-trouble.ts";
 import {
   Badge,
   DateTime,
@@ -52,6 +60,7 @@ export function VolumePage({ cluster, name }: PageProps): VNode {
   const { replaced, replicas } = volume;
   const [dataNode, ...otherNodes] = volume.nodes;
   const promotion = promoteAction(cluster, volume);
+  const loss = describeLoss(cluster, volume);
   const supportsBackups = replaced === undefined && replicas === undefined;
   return (
     <>
@@ -66,6 +75,11 @@ export function VolumePage({ cluster, name }: PageProps): VNode {
           )}
       </Heading>
       <VolumeDetails cluster={cluster} volume={volume} />
+      {loss && (
+        <p class="notice bad">
+          Its data is out of reach: {loss}.{volume.protection?.last && " To go on without it, restore a snapshot."}
+        </p>
+      )}
       <Notices cluster={cluster} page="volumes" name={name} />
       {dataNode !== undefined && otherNodes.length === 0 && (
         <ConstraintWarnings volume={volume} node={dataNode} refreshKey={servicesKey(cluster)} />
@@ -83,7 +97,8 @@ export function VolumePage({ cluster, name }: PageProps): VNode {
 }
 
 function VolumeDetails({ cluster, volume }: VolumeProps): VNode {
-  const { nodes, services = [], replaced, replicas, backup } = volume;
+  const { nodes, services = [], replaced, replicas, backup, protection } = volume;
+  const notes = protection === undefined ? [] : protectionNotes(protection);
   const mountingServices = sortedByName(cluster.services.values()).filter(({ name }) => services.includes(name));
   const started = backup?.startedServices?.join(", ") ?? "";
   const time = (at: string | undefined): VNode | false => at !== undefined && <RelativeTime at={at} />;
@@ -108,11 +123,12 @@ function VolumeDetails({ cluster, volume }: VolumeProps): VNode {
           </span>
         ),
         "Second copy": renderSecondCopy(volume),
-        Repository: backup?.repository,
-        "Last backup": time(knownBackupTime(backup)),
-        "It shows": backup?.lastAt !== undefined && consistencyLabel(backup),
+        Repository: protection && repositoriesOf(protection),
+        "Last good backup": time(protection?.last?.at),
+        "Its consistency": protection?.last && consistencyLabel(protection.last),
+        "Other backups": notes.length > 0 && notes.join(". "),
         "Its pause": backup?.pauseMs !== undefined && `${backup.pauseMs} ms`,
-        "Next backup": time(backup?.nextAt),
+        "Next backup": time(protection && nextBackupAt(protection)),
         "Last successful test": time(backup?.verifiedAt),
         "Result of that test":
           backup?.verifiedAt !== undefined && (started === "" ? "files restored" : `started ${started}`),
@@ -182,7 +198,7 @@ function Snapshots({ cluster, volume }: VolumeProps): VNode {
   const { id: ref, backup } = volume;
   // Listing snapshots makes a node read the repository, so reload only after a backup has ended.
   const refreshKey = JSON.stringify([attempt, backup?.lastAt, backup?.failures?.find(({ kind }) => kind === "backup")]);
-  const { value, failure, isReloading } = useQuery("GET /v1/volumes/{ref}/snapshots", { ref }, refreshKey);
+  const { value, failure, isReloading } = useQuery("GET /v1/volumes/{ref}/backups", { ref }, refreshKey);
   if (failure !== undefined && !isReloading)
     return (
       <FailureNotice failure={{ ...failure, message: `cannot list the snapshots: ${failure.message}` }}>
@@ -193,34 +209,42 @@ function Snapshots({ cluster, volume }: VolumeProps): VNode {
     );
   if (value === undefined || isReloading)
     return <LoadingOrFailure failure={undefined} description="the snapshots from the repository" />;
+  const { snapshots, unreadable } = value;
   return (
-    <Table
-      pluralNoun="snapshots"
-      emptyHint="Each backup makes one."
-      rows={value.toReversed()}
-      keyOf={({ id }) => id}
-      filterTextOf={({ id, at }) => `${id} ${at}`}
-      columns={{
-        "Made at": ({ at }) => <DateTime at={at} />,
-        State: ({ isIncomplete, isBeforeSkipped }) => (
-          <Badge
-            status={
-              isIncomplete
-                ? ["bad", "incomplete"]
-                : isBeforeSkipped
-                  ? ["warn", "'before' did not run"]
-                  : ["good", "complete"]
-            }
-          />
-        ),
-        Age: ({ at }) => <RelativeTime at={at} />,
-        ID: ({ id }) => <code>{id}</code>,
-        Size: ({ bytes }) => (bytes === undefined ? "unknown" : formatBytes(bytes)),
-        Shows: consistencyLabel,
-        Actions: (snapshot) =>
-          mayStartOperation(volume) && <DialogActionButton action={restoreAction(cluster, volume, snapshot, value)} />,
-      }}
-    />
+    <>
+      {unreadable.map((one) => (
+        <p class="notice warn">Note that {describeUnreadable(one)}</p>
+      ))}
+      <Table
+        pluralNoun="snapshots"
+        emptyHint="Each backup makes one."
+        rows={snapshots.toReversed()}
+        keyOf={({ id }) => id}
+        filterTextOf={({ id, at }) => `${id} ${at}`}
+        columns={{
+          "Made at": ({ at }) => <DateTime at={at} />,
+          State: ({ isIncomplete, isBeforeSkipped }) => (
+            <Badge
+              status={
+                isIncomplete
+                  ? ["bad", "incomplete"]
+                  : isBeforeSkipped
+                    ? ["warn", "'before' did not run"]
+                    : ["good", "complete"]
+              }
+            />
+          ),
+          Age: ({ at }) => <RelativeTime at={at} />,
+          ID: ({ id }) => <code>{id}</code>,
+          Size: ({ bytes }) => (bytes === undefined ? "unknown" : formatBytes(bytes)),
+          Consistency: consistencyLabel,
+          Actions: (snapshot) =>
+            mayStartOperation(volume) && (
+              <DialogActionButton action={restoreAction(cluster, volume, snapshot, snapshots)} />
+            ),
+        }}
+      />
+    </>
   );
 }
 

@@ -1,13 +1,15 @@
 // Renders the two lists of volumes: where their data is, and the state of their backups.
 
 import type { VNode } from "preact";
+import type { ProtectionView } from "#contract/volumes/backups.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
-import { knownBackupTime } from "#core/backups/volume-backups.ts";
+import { hostDataLabel } from "#core/backups/host-data-label.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
-import { backupStatus } from "../../model/backups.ts";
+import { backupStatus, nextBackupAt, protectionNotes, protectionStatus, repositoriesOf } from "../../model/backups.ts";
 import { type Cluster, sortedByName } from "../../model/cluster.ts";
 import { volumeTrouble } from "../../model/volume-trouble.ts";
 import { Badge, Heading, href, Link, Links, type PageProps, RelativeTime } from "../components/components.tsx";
+import { useStatus } from "../components/data-without-backup.tsx";
 import { DialogActionButton } from "../components/dialog.tsx";
 import { Notices } from "../components/notices.tsx";
 import { Table } from "../components/table.tsx";
@@ -74,37 +76,65 @@ function VolumeState({ cluster, volume }: { readonly cluster: Cluster; readonly 
   );
 }
 
+/** A host's folder or an image's volume links to its service. */
+type BackupRow = { readonly label: string; readonly protection: ProtectionView } & (
+  | { readonly volume: VolumeView }
+  | { readonly volume?: never; readonly service: string }
+);
+
 export function Backups({ cluster }: PageProps): VNode {
+  const rows: readonly BackupRow[] = [
+    ...dataVolumes(cluster).flatMap((volume) =>
+      volume.protection ? { label: volume.name, protection: volume.protection, volume } : [],
+    ),
+    ...(useStatus(cluster)?.hostData ?? []).map((data) => ({ ...data, label: hostDataLabel(data) })),
+  ];
   return (
     <>
       <Heading title="Backups" />
       <Notices cluster={cluster} page="volumes" />
       <Table
-        pluralNoun="volumes to back up"
+        pluralNoun="volumes or folders to back up"
         emptyHint={EMPTY_HINT}
-        rows={dataVolumes(cluster).filter(({ replaced }) => replaced === undefined)}
-        keyOf={({ name }) => name}
+        rows={rows}
+        keyOf={({ label }) => label}
         columns={{
-          Volume: ({ name }) => <Link page="volumes" name={name} />,
-          State: (volume) => <Badge status={backupStatus(volume)} />,
-          "Last backup": ({ backup }) => <RelativeTime at={knownBackupTime(backup)} />,
-          Size: ({ backup }) => backup?.bytes !== undefined && formatBytes(backup.bytes),
-          "Next backup": ({ backup }) =>
-            backup?.nextAt === undefined ? "no schedule" : <RelativeTime at={backup.nextAt} />,
-          Repository: ({ backup }) => backup?.repository,
-          Actions: (volume) => {
-            const change = mayStartOperation(volume) && backupAction(volume);
-            return (
-              <span class="row tight">
-                <a class="button" href={href("volumes", volume.name)} aria-label={`Snapshots of ${volume.name}`}>
-                  Snapshots
-                </a>
-                {change && <DialogActionButton action={change} />}
-              </span>
-            );
-          },
+          Data: (row) => (
+            <a href={row.volume ? href("volumes", row.label) : href("services", row.service)}>{row.label}</a>
+          ),
+          State: ({ volume, protection }) => (
+            <>
+              <Badge status={volume ? backupStatus(volume) : protectionStatus(protection)} />
+              {protectionNotes(protection).map((note) => (
+                <p class="dim">{note}</p>
+              ))}
+            </>
+          ),
+          "Last good backup": ({ protection }) => <RelativeTime at={protection.last?.at} />,
+          Size: ({ protection: { last } }) => last?.bytes !== undefined && formatBytes(last.bytes),
+          "Next backup": ({ protection }) => <NextBackup protection={protection} />,
+          Repository: ({ protection }) => repositoriesOf(protection),
+          Actions: ({ volume }) => volume && <VolumeActions volume={volume} />,
         }}
       />
     </>
+  );
+}
+
+function NextBackup({ protection }: { readonly protection: ProtectionView }): VNode {
+  const at = nextBackupAt(protection);
+  if (at !== undefined) return <RelativeTime at={at} />;
+  return <>{protection.plans.find(({ cron }) => cron)?.cron ?? "no schedule"}</>;
+}
+
+function VolumeActions({ volume }: { readonly volume: VolumeView }): VNode {
+  const change = mayStartOperation(volume) && backupAction(volume);
+  return (
+    <span class="row tight">
+      <a class="button" href={href("volumes", volume.name)} aria-label={`Snapshots of ${volume.name}`}>
+        Snapshots
+      </a>
+      {change && <DialogActionButton action={change} />}
+    </span>
   );
 }

@@ -25,7 +25,7 @@ async function deployed(volumes: object, keys: object = {}) {
 }
 
 describe("volumes without a backup", () => {
-  test("are named in one line that is no problem, until they have one", async () => {
+  test("are named in one line that is no problem on their first day, until they have one", async () => {
     const { davit, setLastBackup } = await deployed({ data: {}, log: backedUp() });
     expect((await davit("status")).said).toContain(
       "no problems\n\ndata without a backup: shop_data, shop_log\n  back up everything: davit backup --to REPOSITORY",
@@ -65,7 +65,7 @@ describe("data outside of volumes", () => {
     const device = { driver_opts: { type: "none", o: "bind", device: "/srv/data/" } };
     const keys = { image: "stateful:1", volumes: [...FOLDER.volumes, "/srv/media:/again", "own:/own"] };
     const { davit, clientOf } = await deployed({ own: device }, keys);
-    const line = "without a backup: /srv/media on n1, /srv/data on n1, shop_db:/data\n";
+    const line = "without a backup: /srv/data on n1, /srv/media on n1, shop_db:/data\n";
     expect((await davit("status")).said).toContain(line);
     await davit("stop -d");
     expect((await davit("status")).said).toContain(line);

@@ -276,7 +276,9 @@ test("the question of a restore from a repository gives the age of its newest co
     { id: "cc", atMs: hoursAgo(2), isIncomplete: true },
   ];
   await cli.run("volume", "restore", "old_data", "--from", "/mnt/nas");
-  expect(cli.asked.join()).toContain("the newest backup of old_data in /mnt/nas, which is 5 h old?");
+  expect(cli.asked.join()).toContain(
+    "the newest backup of old_data in /mnt/nas, which is 5 h old (1969-12-31 19:16 UTC)?",
+  );
 });
 
 test("a removed volume's backups can be listed with their sizes, and restored into a new volume before the new volume's stack is deployed", async () => {
@@ -289,7 +291,10 @@ test("a removed volume's backups can be listed with their sizes, and restored in
   expect(cli.stdout).toMatch(/old_data +1a2b3c4d +\S+Z +3(\.0)? MiB/);
   const restore = ["volume", "restore", "new_data", "--from", "/mnt/nas", "--yes", "--detach"];
   expect(await cli.run(...restore)).not.toBe(0);
-  expect([cli.stderr, backend.model.state.volume.size]).toEqual([expect.stringContaining("no backup of new_data"), 1]);
+  expect([cli.stderr, backend.model.state.volume.size]).toEqual([
+    expect.stringContaining("there are no backups of new_data"),
+    1,
+  ]);
   expect(await cli.run(...restore, "--from-volume", "old_data", "--secret-env", "A=b"), cli.stderr).toBe(0);
   await deploy(client, stackOf("new", [serviceOf("new", "db", { replicas: 1, volume: "new_data" })]));
   const { id, stack } = await client("GET /v1/volumes/{ref}", { ref: "new_data" });

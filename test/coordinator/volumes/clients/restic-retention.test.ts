@@ -1,7 +1,7 @@
 // Tests which old backups restic may remove after a new one. The last backups from before a loss of data must stay.
 
 import { expect, test } from "vitest";
-import { suggestsDataLoss } from "#core/backups/plan-backup.ts";
+import { suggestsDataLoss } from "#core/backups/data-loss.ts";
 import { recentBackups } from "#core/backups/recent-backups.ts";
 import type { PreviousBackup } from "#core/backups/volume-backups.ts";
 import { DATA, OPTIONS, useFakeRestic } from "./fake-restic.ts";

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { heldAfter, knownDataOf, missingDataError, snapshotsOf } from "#core/backups/cluster/entries.ts";
-import { hostDataOf } from "#core/backups/host-data.ts";
+import { allProtectionsOf } from "#core/backups/protection.ts";
 import { endBackups } from "#core/commands/backups/cluster-settings.ts";
 import { MAX_FOLDER_BYTES, type SavedData } from "#core/model/cluster/cluster-backup.ts";
 import { BackedUpCluster, on } from "#test/fakes/backed-up-cluster.ts";
@@ -57,7 +57,7 @@ test("host folders and an image's volumes count as protected from their first ba
   const cluster = new BackedUpCluster().compose("shop", {
     app: { ...on("n1", "/srv/a:/a", "/srv/a/inner:/b"), image: "stateful:1" },
   });
-  const unprotected = (): number => hostDataOf(cluster.state, [...cluster.state.service.values()]).length;
+  const unprotected = (): number => allProtectionsOf(cluster.state).filter(({ last }) => last === undefined).length;
   cluster.setBackup();
   expect(unprotected()).toBe(3);
   cluster.backUp();

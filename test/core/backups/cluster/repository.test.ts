@@ -73,14 +73,14 @@ test("retention always keeps the newest index and all that a kept index names, w
   );
 });
 
-test("a year of nightly runs leaves 7 daily, 4 weekly and 6 monthly backups", () => {
+test("a year of nightly runs leaves the daily backups of a full week, 4 weekly and 6 monthly backups", () => {
   const repository = new Repository();
   for (let day = 0; day <= 365; day++) {
     repository.addIndex(day * DAY_MS);
     repository.expire();
   }
   expect(repository.indexes.map(({ atMs }) => atMs / DAY_MS)).toEqual([
-    239, 269, 299, 329, 349, 356, 359, 360, 361, 362, 363, 364, 365,
+    239, 269, 299, 329, 349, 356, 358, 359, 360, 361, 362, 363, 364, 365,
   ]);
 });
 
@@ -91,6 +91,16 @@ test("further runs on one day displace no backup, and neither does a break of a 
   const nightly = new Repository();
   for (const day of [1, 2, 3, 4, 5, 6, 400]) nightly.addIndex(day * DAY_MS);
   expect(expiredSnapshots(nightly.listing)).toEqual([]);
+});
+
+test("the first backup of a new cluster stays for a week, although a later one of that day follows it", () => {
+  const repository = new Repository();
+  const first = repository.addIndex(HOUR_MS);
+  repository.addIndex(2 * HOUR_MS);
+  for (const day of [1, 2, 3, 4, 5, 6]) repository.addIndex(day * DAY_MS);
+  expect(expiredSnapshots(repository.listing)).not.toContain(first);
+  repository.addIndex(8 * DAY_MS);
+  expect(expiredSnapshots(repository.listing)).toContain(first);
 });
 
 test("nothing expires in a repository without an index", () => {
