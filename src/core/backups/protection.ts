@@ -10,7 +10,7 @@ import type { Volume } from "../model/records.ts";
 import type { BackupSoundness, VolumeBackup } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
 import { type ClusterData, dataOfVolume, namesOf } from "./cluster/data.ts";
-import { clusterBackupOf, knownDataOf, lastSavedOf, selectionOf } from "./cluster/entries.ts";
+import { clusterBackupOf, knownDataOf, savedOf, selectionOf } from "./cluster/entries.ts";
 import { LEFT_OUT } from "./cluster/left-out.ts";
 import { preferCrashConsistent } from "./consistency.ts";
 import { hasSameOriginAsLastBackup } from "./kept-backups.ts";
@@ -89,7 +89,7 @@ export function deservesBackup(state: State, data: ClusterData): boolean {
   const { kind, volume, services, node, leftOut, leftOutAnyway = leftOut } = data;
   if (node === "" || (leftOutAnyway !== undefined && !LEFT_OUT[leftOutAnyway].isAtRisk)) return false;
   if (kind !== "volume" || volume === undefined) {
-    const saved = lastSavedOf(state, data);
+    const saved = savedOf(state, data).at(-1);
     // Otherwise the last backup has found a socket there, or nothing.
     return services.length > 0 && (saved === undefined || saved.snapshot !== undefined);
   }
@@ -122,13 +122,11 @@ function clusterCover(state: State, data: ClusterData): Cover {
   if (backup === undefined) return NO_COVER;
   const { repository, schedule, nextRun, lastRun, stacks } = backup;
   const place = { repository, isOfCluster: true } as const;
-  const saved = lastSavedOf(state, data);
   const { generation } = (data.volume && pinOf(state, data.volume.id).lineage) ?? {};
-  const isEarlier = generation !== undefined && generation !== (saved?.generation ?? generation);
-  const backups =
-    saved?.snapshot === undefined
-      ? []
-      : withLastConsistent({ ...saved, ...place, snapshot: saved.snapshot }, isEarlier);
+  const backups = savedOf(state, data).flatMap(({ snapshot, ...saved }) => {
+    const isEarlier = generation !== undefined && generation !== (saved.generation ?? generation);
+    return snapshot === undefined ? [] : withLastConsistent({ ...saved, ...place, snapshot }, isEarlier);
+  });
   if (data.leftOut !== undefined || data.node === "") return { ...NO_COVER, backups };
   // A run without an index has saved no stack, whatever the stack's own result was.
   const message = lastRun?.failure ?? stacks.find(({ stack }) => stack === data.stack)?.failure;

@@ -177,6 +177,7 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["GET", "/v1/volume-risks"],
     ["DELETE", "/v1/volumes/shop_data/old-copies"],
     ["POST", "/v1/volumes/shop_data/use", { node: "n1" }],
+    ["GET", "/v1/volumes/shop_data/backups"],
     ["GET", "/v1/volumes/shop_data/snapshots"],
     ["POST", "/v1/volumes/old_data/snapshots/search", { from: { repository: "/mnt/nas" } }],
     ["POST", "/v1/stacks/shop/earlier-backups", { volumes: [] }],

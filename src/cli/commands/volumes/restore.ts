@@ -122,7 +122,7 @@ async function checkSeveral(
 ): Promise<readonly VolumeView[]> {
   if (snapshot !== "latest" || from?.volume !== undefined)
     throw new DavitError("invalid_input", "--snapshot and --from-volume are for one volume", {
-      hint: "stop the volumes' services with `davit stop`, restore the volumes one by one, each with its backup of that time, and then run `davit start`",
+      hint: "to return all data of a stack to one time, see `davit stack snapshots STACK`. For volumes with backups of their own, run `davit stop`, restore them one by one, and run `davit start`",
     });
   const client = await context.client();
   const active = (await client("GET /v1/services")).flatMap(({ name, stopped }) => (stopped === true ? [] : name));

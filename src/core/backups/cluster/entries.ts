@@ -25,6 +25,7 @@ export function selectionOf(state: State): Selection {
   return clusterBackupOf(state) ?? { repository: "", included, excluded, stacks: [] };
 }
 
+type DatedData = SavedData & Pick<StackEntry, "atMs">;
 type Entries = Pick<ClusterBackup, "stacks">;
 
 export function entriesOf({ stacks }: Entries): readonly StackEntry[] {
@@ -32,15 +33,14 @@ export function entriesOf({ stacks }: Entries): readonly StackEntry[] {
 }
 
 /** Data may have changed its stack, so all entries are searched. */
-export function findSaved(backup: Entries, data: DataName): (SavedData & Pick<StackEntry, "atMs">) | undefined {
-  return newestIn(entriesOf(backup), data);
+export function findSaved(backup: Entries, data: DataName): DatedData | undefined {
+  return savedIn(entriesOf(backup), data).at(-1);
 }
 
-function newestIn(entries: readonly StackEntry[], data: DataName): ReturnType<typeof findSaved> {
+function savedIn(entries: readonly StackEntry[], data: DataName): readonly DatedData[] {
   return entries
     .flatMap(({ atMs, data: saved }) => saved.filter((one) => isSameData(one, data)).map((one) => ({ ...one, atMs })))
-    .sort((a, b) => a.atMs - b.atMs)
-    .at(-1);
+    .sort((a, b) => a.atMs - b.atMs);
 }
 
 /** Returns the backups from before updates that the present repository has. */
@@ -52,10 +52,10 @@ export function updateEntriesOf(state: State): readonly StackEntry[] {
   );
 }
 
-/** Returns what the cluster's backups have last saved of the data, also before an update. */
-export function lastSavedOf(state: State, data: DataName): ReturnType<typeof findSaved> {
+/** Returns what the last nightly backup and those from before updates have saved of the data, oldest first. */
+export function savedOf(state: State, data: DataName): readonly DatedData[] {
   const backup = clusterBackupOf(state);
-  return backup && newestIn([...entriesOf(backup), ...updateEntriesOf(state)], data);
+  return backup === undefined ? [] : savedIn([...entriesOf(backup), ...updateEntriesOf(state)], data);
 }
 
 /** Growth never drops a folder that has been saved before. */
