@@ -34,7 +34,8 @@ async function snapshots(volume: string): Promise<readonly SnapshotView[]> {
   return JSON.parse((await shop.run(`davit volume snapshots ${volume} --json`)).stdout) as readonly SnapshotView[];
 }
 
-const write = (text: string) => shop.must(`davit exec -T app sh -c 'echo ${text} | tee /db/PG_VERSION /files/note'`);
+const write = (text: string) =>
+  shop.must(`davit exec -T app sh -c 'echo ${text} >/db/PG_VERSION; echo ${text} >/files/note'`);
 const read = () => lab.on("n1", "cd /var/lib/docker/volumes; cat shop_db/_data/PG_VERSION shop_files/_data/note");
 
 beforeAll(async () => {
@@ -42,7 +43,7 @@ beforeAll(async () => {
   shop = new ProjectFolder(cluster, "shop");
   await deploy("v1");
   // With this folder, the volume looks like that of PostgreSQL.
-  await shop.must("davit exec -T app mkdir /db/global");
+  await lab.on("n1", "mkdir /var/lib/docker/volumes/shop_db/_data/global");
   await write("first");
   await shop.must("davit backup --exclude shop_files");
   expect(await shop.must("davit backup --to n2:/srv/cluster --include shop_files --yes")).not.toContain("left out");
