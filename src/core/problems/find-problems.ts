@@ -26,8 +26,7 @@ import { type CoordinatorFacts, findRuntimeFailures, nodeProblems } from "./node
 import { compareProblems } from "./order.ts";
 import { registryProblems } from "./registries.ts";
 import { restoreProblems } from "./restore.ts";
-import { routeErrorProblems } from "./route-errors.ts";
-import { withUnservedRoutes } from "./routes.ts";
+import { routeErrorProblems, withUnservedRoutes } from "./route-errors.ts";
 import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";
 import { standbyProblems } from "./standby.ts";
 import { startingProblems } from "./starting-services.ts";

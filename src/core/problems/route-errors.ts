@@ -1,4 +1,5 @@
-// Reports a service whose tasks count as healthy, but answer nearly all requests of a route with a 5xx status. Pure.
+// Reports a service whose tasks count as healthy, but whose routes fail: they answer nearly all requests with a 5xx
+// status, or have no task that listens. Pure.
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { ServiceView } from "#contract/services/services.ts";
@@ -45,4 +46,13 @@ function isReportedDown({ problem, healthy }: ServiceView): boolean {
   return (
     problem !== undefined && (healthy === 0 || problem.isCrashLoop === true || problem.unservedRoutes !== undefined)
   );
+}
+
+/** The problem keeps its kind and ID, so that one outage is reported once. */
+export function withUnservedRoutes(problem: ClusterProblem, service: ServiceView): ClusterProblem {
+  const { unservedRoutes: [first, ...others] = [], hasFailedUpdate, isCrashLoop } = service.problem ?? {};
+  if (first === undefined) return problem;
+  const more = others.length === 0 ? "" : ` and ${others.length} more`;
+  const summary = `does not answer at ${first}${more}${hasFailedUpdate === true ? " after a failed update" : ""}`;
+  return { ...problem, severity: "error", summary: isCrashLoop === true ? problem.summary : summary };
 }

@@ -1,8 +1,8 @@
 // Chooses the volumes and the node that the advice for lost data names, so that the command works when it is pasted.
 // Pure.
 
-import { nodeWithBackups, nodeWithClusterBackups } from "../backups/own-node.ts";
-import { volumeProtectionOf } from "../backups/protection.ts";
+import { nodeWithBackups, nodeWithClusterBackups } from "../backups/protection/own-node.ts";
+import { volumeProtectionOf } from "../backups/protection/protection.ts";
 import { backupRecordOf } from "../backups/volume-backups.ts";
 import { byName } from "../base/compare.ts";
 import type { NodeId } from "../base/ids.ts";

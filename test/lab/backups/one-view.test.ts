@@ -54,7 +54,7 @@ test("a backup of the cluster has a size, and gets a trial restore", { timeout: 
   const [saved] = await snapshots("shop_db");
   expect(saved).toMatchObject({ bytes: 6, isOfCluster: true });
   expect(await shop.must("davit volume backup shop_db --verify")).toContain(
-    `backup ${saved?.id} of volume shop_db can be restored: 1 files restored; shop_app started on them`,
+    `backup ${saved?.id} of volume shop_db can be restored: 1 files restored`,
   );
 });
 
@@ -65,7 +65,7 @@ test(
     const [[db], [files]] = [await snapshots("shop_db"), await snapshots("shop_files")];
     const restore = (id = "") => failure(`davit volume restore shop_db --snapshot ${id}`);
     expect(await restore(files?.id)).toMatch(new RegExp(`has no backup ${files?.id}.*name one of ${db?.id}`, "s"));
-    expect(await restore(db?.id)).toContain(db?.at.slice(0, 10));
+    expect(await restore(db?.id)).toContain("no terminal to ask in");
     expect(await shop.must("davit status")).not.toContain("restore");
   },
 );

@@ -1,7 +1,7 @@
 // Renders metrics in the Prometheus text format, one metric family after another. Ingress counters restart from zero
 // when a service's routes are recreated; Prometheus treats that as a counter reset. Pure.
 
-import { volumeProtectionOf } from "#core/backups/protection.ts";
+import { volumeProtectionOf } from "#core/backups/protection/protection.ts";
 import { engineDownCondition } from "#core/facts/nodes/nodes.ts";
 import { serviceNameOf, taskName } from "#core/facts/services/tasks.ts";
 import type { TrafficStats } from "#core/model/network/traffic-stats.ts";

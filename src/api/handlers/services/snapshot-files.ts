@@ -8,7 +8,7 @@ import { chooseSnapshot, describeUnreadable } from "#core/backups/choose-snapsho
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
 import { type LocatedPath, locatePath } from "#core/backups/files/locate-path.ts";
 import { unreadFileError } from "#core/backups/files/read-files.ts";
-import { volumeProtectionOf } from "#core/backups/protection.ts";
+import { volumeProtectionOf } from "#core/backups/protection/protection.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { resolveService } from "#core/commands/base/resolve.ts";

@@ -5,7 +5,7 @@ import type { VolumeBackupView } from "#contract/volumes/backups.ts";
 import { checkSnapshotId, chooseSnapshot } from "#core/backups/choose-snapshot.ts";
 import { clusterBackupOf } from "#core/backups/cluster/entries.ts";
 import { secretNamesOf } from "#core/backups/login.ts";
-import { volumeProtectionOf } from "#core/backups/protection.ts";
+import { volumeProtectionOf } from "#core/backups/protection/protection.ts";
 import { backupRecordOf } from "#core/backups/volume-backups.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";

@@ -4,9 +4,9 @@ import type { ProtectionView, VolumeBackupView } from "#contract/volumes/backups
 import { LEFT_OUT } from "#core/backups/cluster/left-out.ts";
 import { intendedConsistencyOf } from "#core/backups/consistency.ts";
 import { hasProtectedBackups, holdsOf, lastBackupWarnings } from "#core/backups/holds.ts";
-import { backupOnOwnNode } from "#core/backups/own-node.ts";
 import { missingBackupCause } from "#core/backups/presence.ts";
-import { type KnownBackup, type Protection, volumeProtectionOf } from "#core/backups/protection.ts";
+import { backupOnOwnNode } from "#core/backups/protection/own-node.ts";
+import { type KnownBackup, type Protection, volumeProtectionOf } from "#core/backups/protection/protection.ts";
 import { backupSettingsErrors } from "#core/backups/settings-errors.ts";
 import { newerBackupWarning, repositoryOf, restoredBackupOf } from "#core/backups/volume-backups.ts";
 import { optionalField } from "#core/base/optional-field.ts";

@@ -1,7 +1,7 @@
 // Builds the API's view of the data outside of volumes: folders of the hosts, and the volumes that images declare.
 
 import type { StatusView } from "#contract/monitoring/status.ts";
-import { allProtectionsOf, deservesBackup } from "#core/backups/protection.ts";
+import { allProtectionsOf, deservesBackup } from "#core/backups/protection/protection.ts";
 import { matchesStack } from "#core/model/services/stack-name.ts";
 import type { State } from "#core/model/world.ts";
 import { protectionView } from "./backup-views.ts";

@@ -1,7 +1,7 @@
 // Builds the API views of volumes.
 
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "#contract/volumes/volumes.ts";
-import { lacksBackup, volumeProtectionOf } from "#core/backups/protection.ts";
+import { lacksBackup, volumeProtectionOf } from "#core/backups/protection/protection.ts";
 import { byName, compareBy, compareText } from "#core/base/compare.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import type { NodeId } from "#core/base/ids.ts";

@@ -192,7 +192,7 @@ function printOutcome(context: CliContext, { repository, lastRun, stacks }: Clus
   if (live.length > 0)
     throw new DavitError(
       "unavailable",
-      `the database in ${live.join(" and ")} may be damaged in this backup, which is kept. All other data is backed up to ${repository}`,
+      `the database in ${live.join(" and ")} may be damaged in this backup, which is kept. Everything else is backed up to ${repository}`,
       { hint },
     );
   if (!json) printResult(context, `the cluster is backed up to ${repository}`);

@@ -4,7 +4,7 @@
 import { checkSnapshotId } from "../../backups/choose-snapshot.ts";
 import { checkLoginFits, loginOf, secretNamesOf } from "../../backups/login.ts";
 import { putBackupRecord } from "../../backups/ownership.ts";
-import { volumeProtectionOf } from "../../backups/protection.ts";
+import { volumeProtectionOf } from "../../backups/protection/protection.ts";
 import { backupRecordOf, repositoryOf, restoredBackupOf } from "../../backups/volume-backups.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import { DavitError } from "../../base/errors.ts";

@@ -279,6 +279,12 @@ test("the question of a restore from a repository gives the age of its newest co
   expect(cli.asked.join()).toContain(
     "the newest backup of old_data in /mnt/nas, which is 5 h old (1969-12-31 19:16 UTC)?",
   );
+  const named = new Harness({ client, answers: ["n"] });
+  backend.snapshotsOf = () => [{ id: "aaaa", atMs: hoursAgo(9) }];
+  await named.run("volume", "restore", "old_data", "--from", "/mnt/nas", "--snapshot", "bbbb");
+  expect([named.asked, named.stderr]).toEqual([[], expect.stringContaining("old_data has no backup bbbb")]);
+  await named.run("volume", "restore", "old_data", "--from", "/mnt/nas", "--snapshot", "aaaa");
+  expect(named.asked.join()).toContain("the backup aaaa, which is 9 h old (1969-12-31 15:16 UTC)?");
 });
 
 test("a removed volume's backups can be listed with their sizes, and restored into a new volume before the new volume's stack is deployed", async () => {

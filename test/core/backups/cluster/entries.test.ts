@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { heldAfter, knownDataOf, missingDataError, snapshotsOf } from "#core/backups/cluster/entries.ts";
-import { allProtectionsOf } from "#core/backups/protection.ts";
+import { allProtectionsOf } from "#core/backups/protection/protection.ts";
 import { endBackups } from "#core/commands/backups/cluster-settings.ts";
 import { MAX_FOLDER_BYTES, type SavedData } from "#core/model/cluster/cluster-backup.ts";
 import { BackedUpCluster, on } from "#test/fakes/backed-up-cluster.ts";

@@ -2,21 +2,21 @@
 // failed. A volume's own backups and those of the whole cluster both count, so that no screen knows only one kind. Pure.
 
 import type { ProtectionView } from "#contract/volumes/backups.ts";
-import { specOf } from "../facts/services/current-version.ts";
-import { isGlobalService, nodesWith, pinOf } from "../facts/volumes/copies.ts";
-import { localDataOf } from "../facts/volumes/local-data.ts";
-import { isConfiguration } from "../facts/volumes/sent-files.ts";
-import type { Volume } from "../model/records.ts";
-import type { BackupSoundness, VolumeBackup } from "../model/volumes/volume-backup.ts";
-import type { State } from "../model/world.ts";
-import { type ClusterData, dataOfVolume, namesOf } from "./cluster/data.ts";
-import { clusterBackupOf, knownDataOf, savedOf, selectionOf } from "./cluster/entries.ts";
-import { LEFT_OUT } from "./cluster/left-out.ts";
-import { preferCrashConsistent } from "./consistency.ts";
-import { hasSameOriginAsLastBackup } from "./kept-backups.ts";
+import { specOf } from "../../facts/services/current-version.ts";
+import { isGlobalService, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
+import { localDataOf } from "../../facts/volumes/local-data.ts";
+import { isConfiguration } from "../../facts/volumes/sent-files.ts";
+import type { Volume } from "../../model/records.ts";
+import type { BackupSoundness, VolumeBackup } from "../../model/volumes/volume-backup.ts";
+import type { State } from "../../model/world.ts";
+import { type ClusterData, dataOfVolume, namesOf } from "../cluster/data.ts";
+import { clusterBackupOf, knownDataOf, savedOf, selectionOf } from "../cluster/entries.ts";
+import { LEFT_OUT } from "../cluster/left-out.ts";
+import { preferCrashConsistent } from "../consistency.ts";
+import { hasSameOriginAsLastBackup } from "../kept-backups.ts";
+import { missingBackupCause } from "../presence.ts";
+import { backupRecordOf, describeMissingBackup, repositoryOf, restoredBackupOf } from "../volume-backups.ts";
 import { nodeWithBackups, nodeWithClusterBackups } from "./own-node.ts";
-import { missingBackupCause } from "./presence.ts";
-import { backupRecordOf, describeMissingBackup, repositoryOf, restoredBackupOf } from "./volume-backups.ts";
 
 type Place = { readonly repository: string; readonly isOfCluster?: true };
 

@@ -1,20 +1,20 @@
 // Decides whether a backup would survive the loss of the node that has its data. Pure.
 
 import type { VolumeBackupView } from "#contract/volumes/backups.ts";
-import { byName } from "../base/compare.ts";
-import type { NodeId } from "../base/ids.ts";
-import { isNodeAway } from "../facts/nodes/nodes.ts";
-import { isEdgeNode, mainSiteNodes, siteOf } from "../facts/nodes/sites.ts";
-import { dataNodesOf, pinOf } from "../facts/volumes/copies.ts";
-import { isOnNetwork } from "../facts/volumes/host-folders.ts";
-import type { Node, Volume } from "../model/records.ts";
-import { parseRepository } from "../model/volumes/backup-repository.ts";
-import type { VolumeBackup } from "../model/volumes/volume-backup.ts";
-import type { State } from "../model/world.ts";
-import { clusterBackupOf, entriesOf } from "./cluster/entries.ts";
-import { missingBackupCause } from "./presence.ts";
-import { sftpNodeOf } from "./repository-nodes.ts";
-import { backupRecordOf, repositoryOf, restoredBackupOf } from "./volume-backups.ts";
+import { byName } from "../../base/compare.ts";
+import type { NodeId } from "../../base/ids.ts";
+import { isNodeAway } from "../../facts/nodes/nodes.ts";
+import { isEdgeNode, mainSiteNodes, siteOf } from "../../facts/nodes/sites.ts";
+import { dataNodesOf, pinOf } from "../../facts/volumes/copies.ts";
+import { isOnNetwork } from "../../facts/volumes/host-folders.ts";
+import type { Node, Volume } from "../../model/records.ts";
+import { parseRepository } from "../../model/volumes/backup-repository.ts";
+import type { VolumeBackup } from "../../model/volumes/volume-backup.ts";
+import type { State } from "../../model/world.ts";
+import { clusterBackupOf, entriesOf } from "../cluster/entries.ts";
+import { missingBackupCause } from "../presence.ts";
+import { sftpNodeOf } from "../repository-nodes.ts";
+import { backupRecordOf, repositoryOf, restoredBackupOf } from "../volume-backups.ts";
 
 function usedRepositoryOf(record: VolumeBackup): string | undefined {
   return (record.lastBackup === undefined ? restoredBackupOf(record) : record.usedSettings)?.repository;
