@@ -116,7 +116,7 @@ test("a live backup of a database fails the command, and a restore takes the cra
   const { work, live, plainFiles } = model.repository;
   plainFiles.add("shop_files");
   for (const name of ["shop_db", "shop_files"]) live.add(name);
-  for (const _night of [1, 2]) {
+  for (let night = 0; night < 2; night++) {
     model.nowMs += DAY_MS;
     await expect(paste(serving, "davit backup", { work })).rejects.toThrow("the database in shop_db may be damaged");
   }

@@ -102,7 +102,7 @@ async function listOwn(
   }
 }
 
-export function clusterSource(repository: string, volume: string): BackupSource {
+export function clusterSource({ repository, volume }: Pick<BackupSource, "repository" | "volume">): BackupSource {
   return { repository, volume, password: "", isOfCluster: true };
 }
 

@@ -51,10 +51,6 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
     const { result } = await mutate(deps, actor, action, command, name);
     return volumeBackupView(backend.world().state, result) ?? {};
   };
-  const list = (actor: Actor, ref: string, node: string | undefined): Promise<contract.BackupList> => {
-    const volume = findByNameOrId("volume", backend.world().state.volume.values(), ref);
-    return listBackups(deps, actor, { label: volume.name, volume, node });
-  };
   return {
     "POST /v1/volumes/{ref}/backup": ({ params, body, ...request }) =>
       runCommand(request, "volume.backup", params.ref, (ref) => prepareBackup(backend, { ref, worldOf, ...body })),
@@ -75,16 +71,11 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
             ...(await backupToRestore(deps, request.actor, { ref: id, snapshot, node })),
           }),
         );
-      const { volume, source, snapshots } = await searchSnapshots(deps, request.actor, "volume.restore", {
-        ref,
-        from,
-        node,
-      });
+      const found = await searchSnapshots(deps, request.actor, "volume.restore", { ref, from, node });
       // This comes first, so that a typo does not create a new volume.
-      const { id: found, isOfCluster } = chooseSnapshot(source.volume, { snapshots }, snapshot);
-      const chosen = isOfCluster
-        ? { snapshot: found, source: clusterSource(source.repository, source.volume) }
-        : { source };
+      const { id: named, isOfCluster } = chooseSnapshot(found.source.volume, found, snapshot);
+      const { volume, source } = found;
+      const chosen = isOfCluster ? { snapshot: named, source: clusterSource(source) } : { source };
       if (volume !== undefined)
         return await runCommand(request, "volume.restore", ref, (id) =>
           prepareRestore(backend, restoreVolume, { ...input, ref: id, ...chosen }),
@@ -97,12 +88,17 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
       findEarlierBackups(deps, actor, params.name, body),
     "DELETE /v1/volumes/{ref}/restore": ({ params, ...request }) =>
       runCommand(request, "volume.cancel_restore", params.ref, cancelRestore),
-    "GET /v1/volumes/{ref}/backups": ({ params, query, actor }) => list(actor, params.ref, query.node),
+    "GET /v1/volumes/{ref}/backups": ({ params, query, actor }) => listOf(deps, actor, params.ref, query.node),
     "GET /v1/volumes/{ref}/snapshots": async ({ params, query, actor }) =>
-      (await list(actor, params.ref, query.node)).snapshots,
+      (await listOf(deps, actor, params.ref, query.node)).snapshots,
     "POST /v1/volumes/{ref}/snapshots/search": async ({ params: { ref }, body, actor }) =>
       (await searchSnapshots(deps, actor, "volume.search_snapshots", { ref, ...body })).snapshots,
   };
+}
+
+function listOf(deps: ApiDependencies, actor: Actor, ref: string, node?: string): Promise<contract.BackupList> {
+  const volume = findByNameOrId("volume", deps.backend.world().state.volume.values(), ref);
+  return listBackups(deps, actor, { label: volume.name, volume, node });
 }
 
 /** Only here is the state what the caller may see. A command would tell a confined token which secrets exist. */
@@ -142,7 +138,7 @@ type OfCluster = { readonly snapshot: string; readonly source: BackupSource };
 function lastGoodOfCluster(state: State, volume: Volume): OfCluster | undefined {
   const { data, last } = volumeProtectionOf(state, volume);
   return last?.isOfCluster === true && data.kind === "volume"
-    ? { snapshot: last.snapshot, source: clusterSource(last.repository, volume.name) }
+    ? { snapshot: last.snapshot, source: clusterSource({ ...last, volume: volume.name }) }
     : undefined;
 }
 
@@ -171,9 +167,9 @@ async function backupToRestore(
   // The state forgets a removed volume with the next run, but the cluster's repository keeps its backups.
   const hasOwn = (volume.backup ?? backupRecordOf(state, volume.id).usedSettings) !== undefined;
   if (snapshot === "latest" && (hasOwn || ofCluster === undefined)) return undefined;
-  const list = await listBackups(deps, actor, { label: volume.name, volume, node });
+  const list = await listOf(deps, actor, ref, node);
   const { id, isOfCluster } = chooseSnapshot(volume.name, list, snapshot);
   return isOfCluster && ofCluster !== undefined
-    ? { snapshot: id, source: clusterSource(ofCluster, volume.name) }
+    ? { snapshot: id, source: clusterSource({ repository: ofCluster, volume: volume.name }) }
     : undefined;
 }
