@@ -51,7 +51,8 @@ function isExposed(state: State, protection: Protection): boolean {
   const { data, last } = protection;
   if (data.leftOut !== undefined && data.leftOut !== "large" && data.leftOut !== "per_replica") return false;
   if (protection.state === "failed" || (last !== undefined && protection.state !== "on_own_node")) return false;
-  if (data.volume !== undefined && backupOnOwnNode(state, data.volume) !== undefined) return false;
+  if (data.volume !== undefined && last !== undefined && backupOnOwnNode(state, data.volume) !== undefined)
+    return false;
   return state.node.has(data.nodeId ?? "") && deservesBackup(state, data);
 }
 

@@ -32,13 +32,14 @@ import {
 import { jobsDelayingTransfer, transferOf } from "#core/facts/volumes/volume-transfers.ts";
 import {
   formerServicesOf,
+  indexMounts,
   runningTasksByVolume,
   servicesMounting,
   servicesWithOldTasksUsing,
 } from "#core/facts/volumes/volume-users.ts";
 import { listOf } from "#core/model/lists.ts";
 import type { PendingDataDeletion } from "#core/model/nodes/host-leftovers.ts";
-import type { Node, Volume } from "#core/model/records.ts";
+import type { Node, Service, Volume } from "#core/model/records.ts";
 import type { State, World } from "#core/model/world.ts";
 import { upgradeWaitReason } from "#core/protocol/volume-operations.ts";
 import { configurationGroupOf } from "#core/volumes/configuration-groups.ts";
@@ -56,9 +57,9 @@ const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is
  * service has received its own volume.
  */
 export function volumeViews(state: State): readonly VolumeView[] {
-  const tasks = runningTasksByVolume(state);
+  const [tasks, servicesOf] = [runningTasksByVolume(state), indexMounts(state)];
   return nonTemplateVolumes(state)
-    .map((volume) => volumeView(state, volume, tasks))
+    .map((volume) => volumeView(state, volume, tasks, servicesOf(volume)))
     .sort(byName);
 }
 
@@ -87,14 +88,17 @@ function oldCopiesOnRemovedNodes(
  * volume preserves data that an import or restore overwrote, and names the original volume. `tiedTo` lists the nodes
  * whose data the non-global services use, if a global service also mounts the volume.
  */
-export function volumeView(state: State, volume: Volume, tasks = runningTasksByVolume(state)): VolumeView {
+export function volumeView(
+  state: State,
+  volume: Volume,
+  tasks = runningTasksByVolume(state),
+  services = servicesMounting(state, volume),
+): VolumeView {
   const { id, name, stack, driver, external, index, replica, originalName } = volume;
   const pin = pinOf(state, id);
   const [ids, tied, foreign] = [nodesWith(pin, "current"), tiedNodesOf(pin), nodesWith(pin, "foreign")];
   const oldNodeIds = oldDataNodesOf(state, volume);
-  const removedNodeIds = ids.filter((nodeId) => !state.node.has(nodeId));
-  const removedNodes = removedNodeIds.map((nodeId) => nodeName(state, nodeId));
-  const services = servicesMounting(state, volume);
+  const removedNodes = ids.filter((nodeId) => !state.node.has(nodeId)).map((nodeId) => nodeName(state, nodeId));
   const formerServices = services.length === 0 && ids.length > 0 ? formerServicesOf(state, volume) : [];
   const oldCopyWrites = writesInOldCopiesOf(state, volume).map(({ nodeId, sinceMs, untilMs }) => ({
     node: nodeName(state, nodeId),
@@ -138,15 +142,19 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
     ...optionalField("outsidePaths", pin.outsidePaths),
     ...optionalField("copy", standbyCopyView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),
-    ...backupFields(state, volume),
+    ...backupFields(state, volume, services),
     services: [...services, ...servicesWithOldTasksUsing(state, volume, tasks)].map((service) => service.name).sort(),
     ...(formerServices.length > 0 && { formerServices: formerServices.map((service) => service.name).sort() }),
     index,
   };
 }
 
-function backupFields(state: State, volume: Volume): Pick<VolumeView, "backup" | "protection" | "lacksBackup"> {
-  const protection = volumeProtectionOf(state, volume);
+function backupFields(
+  state: State,
+  volume: Volume,
+  services: readonly Service[],
+): Pick<VolumeView, "backup" | "protection" | "lacksBackup"> {
+  const protection = volumeProtectionOf(state, volume, services);
   return {
     ...optionalField("backup", volumeBackupView(state, volume, protection)),
     ...((volume.originalName ?? volume.perReplica) === undefined && { protection: protectionView(protection) }),

@@ -10,7 +10,7 @@ import { tyingImagePaths } from "../../facts/volumes/image-volumes.ts";
 import { isSystemPath, plainPath } from "../../facts/volumes/local-data.ts";
 import { declaredVolumeName } from "../../facts/volumes/per-replica-volumes.ts";
 import { dataOf } from "../../facts/volumes/task-data.ts";
-import { servicesMounting } from "../../facts/volumes/volume-users.ts";
+import { indexMounts, servicesMounting } from "../../facts/volumes/volume-users.ts";
 import type { ClusterBackup, DataName } from "../../model/cluster/cluster-backup.ts";
 import type { Service, Volume } from "../../model/records.ts";
 import { isNodeLocalVolume } from "../../model/services/service-spec.ts";
@@ -49,8 +49,11 @@ export function lastingServices(state: State): readonly Service[] {
 
 /** The size of a folder is not known here: see `isTooLarge`. */
 export function clusterDataOf(state: State, selection: Selection): readonly ClusterData[] {
+  const servicesOf = indexMounts(state);
   const found = [
-    ...[...state.volume.values()].sort(compareBy(({ name }) => name)).flatMap((volume) => volumeData(state, volume)),
+    ...[...state.volume.values()]
+      .sort(compareBy(({ name }) => name))
+      .flatMap((volume) => volumeData(state, volume, servicesOf(volume))),
     ...lastingServices(state).flatMap((service) => [...folderData(state, service), ...imageData(state, service)]),
   ];
   return withoutInnerFolders(
@@ -60,13 +63,18 @@ export function clusterDataOf(state: State, selection: Selection): readonly Clus
 }
 
 /** Also describes a volume that `clusterDataOf` omits, such as one that its node has not created yet. */
-export function dataOfVolume(state: State, volume: Volume, selection: Selection): ClusterData {
-  const [data] = volumeData(state, volume);
+export function dataOfVolume(
+  state: State,
+  volume: Volume,
+  mounting: readonly Service[],
+  selection: Selection,
+): ClusterData {
+  const [data] = volumeData(state, volume, mounting);
   if (data !== undefined) return select(state, data, selection);
   const { id, originalName, driverOpts } = volume;
   const isPlain = (originalName ?? driverOpts["device"]) === undefined;
   const place = isPlain && placeOn(state, dataNodesOf(pinOf(state, id))[0]);
-  return select(state, { ...unplacedData(state, volume), ...place }, selection);
+  return select(state, { ...unplacedData(volume, mounting), ...place }, selection);
 }
 
 export function isSameData(a: DataName, b: DataName): boolean {
@@ -87,16 +95,16 @@ function placeOn(state: State, nodeId: NodeId | undefined): Pick<ClusterData, "n
   return { nodeId, node: (state.node.get(nodeId ?? "") ?? state.removedNode.get(nodeId ?? ""))?.name ?? "" };
 }
 
-function unplacedData(state: State, volume: Volume): ClusterData {
+function unplacedData(volume: Volume, mounting: readonly Service[]): ClusterData {
   const { name } = volume;
-  const services = servicesMounting(state, volume).filter(({ oneOffSourceId }) => oneOffSourceId === undefined);
+  const services = mounting.filter(({ oneOffSourceId }) => oneOffSourceId === undefined);
   const stack = volume.stack ?? services.map(stackOf)[0] ?? name;
   return { kind: "volume", name, source: name, node: "", stack, services, volume };
 }
 
-function volumeData(state: State, volume: Volume): readonly ClusterData[] {
+function volumeData(state: State, volume: Volume, mounting: readonly Service[]): readonly ClusterData[] {
   const { id, driverOpts, originalName } = volume;
-  const data = unplacedData(state, volume);
+  const data = unplacedData(volume, mounting);
   const { services } = data;
   if (!isNodeLocalVolume(volume)) return services.length === 0 ? [] : [{ ...data, leftOut: "other_storage" }];
   const pin = pinOf(state, id);

@@ -6,6 +6,7 @@ import { specOf } from "../../facts/services/current-version.ts";
 import { isGlobalService, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { localDataOf } from "../../facts/volumes/local-data.ts";
 import { isConfiguration } from "../../facts/volumes/sent-files.ts";
+import { servicesMounting } from "../../facts/volumes/volume-users.ts";
 import type { Volume } from "../../model/records.ts";
 import type { BackupSoundness, VolumeBackup } from "../../model/volumes/volume-backup.ts";
 import type { State } from "../../model/world.ts";
@@ -70,8 +71,12 @@ export function protectionOf(state: State, data: ClusterData): Protection {
   return { ...found, state: judge(state, found, backups) };
 }
 
-export function volumeProtectionOf(state: State, volume: Volume): Protection {
-  return protectionOf(state, dataOfVolume(state, volume, selectionOf(state)));
+export function volumeProtectionOf(
+  state: State,
+  volume: Volume,
+  mounting = servicesMounting(state, volume),
+): Protection {
+  return protectionOf(state, dataOfVolume(state, volume, mounting, selectionOf(state)));
 }
 
 /** Lists the volumes that exist on a node, the folders of the hosts, and the volumes of images. */

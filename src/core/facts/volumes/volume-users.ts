@@ -5,7 +5,7 @@ import type { State } from "../../model/world.ts";
 import { asksForNode } from "../nodes/node-constraints.ts";
 import { specOf } from "../services/current-version.ts";
 import { holdersOf, isGlobalService, isMountedByTyingService, pinOf } from "./copies.ts";
-import { canMountTogether, perReplicaVolumesOf, templateMounts } from "./per-replica-volumes.ts";
+import { canMountTogether, declaredVolumeName, perReplicaVolumesOf, templateMounts } from "./per-replica-volumes.ts";
 import { volumeReplicaOf } from "./volume-replicas.ts";
 
 /**
@@ -18,6 +18,20 @@ export function mountsVolume(state: State, service: Service, volume: Volume): bo
 
 export function servicesMounting(state: State, volume: Volume): readonly Service[] {
   return [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
+}
+
+/** Returns `servicesMounting` for a caller that asks about all volumes, which then need not search all services. */
+export function indexMounts(state: State): (volume: Volume) => readonly Service[] {
+  const mounts = [...state.service.values()].flatMap((service, order) =>
+    specOf(state, service).template.container.mounts.flatMap((mount) =>
+      mount.kind === "volume" ? { name: mount.volume, service, order } : [],
+    ),
+  );
+  const byName = Map.groupBy(mounts, ({ name }) => name);
+  return (volume) => {
+    const found = [volume.name, declaredVolumeName(volume)].flatMap((name) => byName.get(name) ?? []);
+    return [...new Set(found.sort((a, b) => a.order - b.order).map(({ service }) => service))];
+  };
 }
 
 /** Returns the tasks that are meant to run, by the names of their volumes. */
