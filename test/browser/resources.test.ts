@@ -208,6 +208,7 @@ test("the overview names the data without a backup, and each stack shows its las
 test("a stack's page lists its backups, and restores the chosen one with all its data", async () => {
   const { page, main, client, backend } = await openShop();
   const { clusterRepository: repository } = backend;
+  repository.createVolumes();
   await client("PATCH /v1/cluster-backup", { body: { repository: "/mnt/nas" } });
   for (const _ of [1, 2]) {
     await client("POST /v1/cluster-backup/runs", { body: {} });
