@@ -65,14 +65,10 @@ function hasOnlySentFiles(state: State, { volume }: ClusterData): boolean {
 }
 
 /** A project's folder loses its writes when its stack is deployed anew, or gets a backup from before the first one. */
-function mayHaveHadData(
-  state: State,
-  { stack, snapshot }: RestoreChoice,
-  { name, services, volume }: ClusterData,
-): boolean {
+function mayHaveHadData(state: State, { stack, snapshot }: RestoreChoice, { name, volume }: ClusterData): boolean {
   if (volume?.folder?.isFile === true) return false;
   const wasRestored = dataRollbackOf(state, stack)?.items.some((item) => item.name === name) === true;
-  return wasRestored || services.every(({ createdAtMs }) => createdAtMs > snapshot.atMs);
+  return wasRestored || (volume?.createdAtMs ?? 0) > snapshot.atMs;
 }
 
 function isExchangeable({ nodeId, leftOut }: ClusterData): boolean {

@@ -282,8 +282,8 @@ describe("folders of the project", () => {
     const shop = await setUp(services);
     markUnwritten(shop.model, "shop_conf");
     expect(await plan(shop, "shop")).toEqual([["shop_db", "shop_uploads"], []]);
-    await shop.davit("down --yes");
-    await shop.deploy("shop", services(), " --yes");
+    const { state, nowMs } = shop.model;
+    for (const volume of state.volume.values()) state.volume.set(volume.id, { ...volume, createdAtMs: nowMs + 1 });
     markUnwritten(shop.model, "shop_conf", "shop_uploads");
     expect((await plan(shop, "shop"))[0]).toContain("shop_uploads");
   });
