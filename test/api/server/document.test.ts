@@ -294,6 +294,9 @@ function undoCalls(): readonly Call[] {
     [ADVANCE_TIME, "30000"],
     ["PUT", "/v1/stacks/blog", blog("db:v2.0")],
     ["GET", "/v1/stacks/blog/update-backup"],
+    [ADVANCE_TIME, "30000"],
+    ["GET", "/v1/stacks/blog/snapshots"],
+    ["POST", "/v1/stacks/blog/restore?dryRun=true", {}],
     ["POST", "/v1/stacks/blog/data-rollback", {}],
     ["GET", "/v1/stacks/blog/data-rollback"],
   ];

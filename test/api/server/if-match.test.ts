@@ -98,6 +98,7 @@ const BODIES: Readonly<Record<string, unknown>> = {
   changeClusterBackup: {},
   runClusterBackup: {},
   startRebuild: { repository: "/mnt/nas", login: {}, successors: {}, areOldHostsOff: false },
+  restoreStack: {},
   restoreVolume: {},
   updateService: { image: "web:v2" },
 };
@@ -165,6 +166,7 @@ describe("If-Match", () => {
       "removeNotificationChannel",
       "removeStandby",
       "requestDataRollback",
+      "restoreStack",
       "revokeNodeInvitation",
       "runClusterBackup",
       "searchSnapshots",
