@@ -119,7 +119,6 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     calls: nowhere,
     volumes: nowhere,
     volumeStore: nowhere,
-    clusterBackupClient: nowhere,
     transfers: nowhere,
     backups: nowhere,
     clusterBackups: {

@@ -115,8 +115,7 @@ export type TransferOperations = {
   resumeUsers: { request: PausedContainers & { readonly volumes: readonly string[] }; result: null };
   /** Outputs the files of a volume, or of a folder on the host, as a tar archive. */
   exportArchive: {
-    /** With `momentId`, reads a moment that the agent holds. With `mayPause`, it makes its own. */
-    request: { readonly volume: string; readonly mayPause?: boolean; readonly momentId?: string | undefined };
+    request: { readonly volume: string; readonly mayPause?: boolean };
     /** `liveReason` says why the archive does not show one moment. Null if the agent has not tried. */
     result: { readonly liveReason?: string | undefined } | null;
   };

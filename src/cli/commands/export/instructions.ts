@@ -92,11 +92,23 @@ function folderLine(data: SavedData, { projectFolder, paths, file, data: all = [
 }
 
 export function dataWarnings(data: readonly SavedData[]): readonly string[] {
-  return data
-    .filter((one) => !isLoadable(one, data))
-    .map(
-      ({ name, node, archive }) => `load.sh leaves out ${archive}: ${name} on ${node} is one of several for its path`,
-    );
+  const byService = Map.groupBy(
+    data.flatMap(({ name, mounts }) => mounts.map(({ service }) => ({ service, name }))),
+    ({ service }) => service,
+  );
+  return [
+    ...data
+      .filter((one) => !isLoadable(one, data))
+      .map(
+        ({ name, node, archive }) => `load.sh leaves out ${archive}: ${name} on ${node} is one of several for its path`,
+      ),
+    ...[...byService]
+      .filter(([, all]) => all.length > 1)
+      .map(
+        ([service, all]) =>
+          `${all.map(({ name }) => name).join(" and ")} of ${service} were read one after the other. If they must match, export a stopped stack`,
+      ),
+  ];
 }
 
 export function renderReadme(written: WrittenExport, warnings: readonly string[]): string {
@@ -109,7 +121,7 @@ export function renderReadme(written: WrittenExport, warnings: readonly string[]
     `${posix.join(projectFolder, "compose.yaml")} is the Compose file that this stack was deployed from. The export has no sources for \`build\`.`,
     data === undefined
       ? "It has no data and no built images."
-      : "All its data shows one moment, as after a power failure. It may contain passwords.",
+      : "Each archive of data shows one moment, as after a power failure. It may contain passwords.",
     ...section(
       "What you must supply",
       file.needs.map((need) => `- ${need}`),

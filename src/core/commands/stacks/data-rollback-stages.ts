@@ -8,18 +8,18 @@ import { dataRollbackOf, dataRollbacksOf, forbidsTasks, isUnfinished } from "../
 import { deploymentsOf, servicesOfStack } from "../../facts/cluster/deployments.ts";
 import { describeItem } from "../../facts/cluster/rebuild.ts";
 import { type PlacedBackup, updateBackupsOf } from "../../facts/cluster/update-backups.ts";
-import { isStoredAsLost } from "../../facts/nodes/nodes.ts";
 import { MAX_ROLLBACK_WAIT_MS } from "../../facts/services/dependencies.ts";
-import { hasReleasedResources, isCompleted, taskName } from "../../facts/services/tasks.ts";
+import { taskName } from "../../facts/services/tasks.ts";
 import { currentHistoryOf, historyChanges } from "../../facts/stacks/deployment-history.ts";
 import { pendingMigrationsOf } from "../../facts/stacks/restore-migrations.ts";
+import { remainingTasks } from "../../facts/stacks/stop-order.ts";
 import { volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
 import { dataNodesOf, pinOf } from "../../facts/volumes/copies.ts";
 import { transferOf } from "../../facts/volumes/volume-transfers.ts";
 import type { DataRollback, RollbackItem } from "../../model/cluster/data-rollback.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import { replaceList } from "../../model/lists.ts";
-import type { Change, Task } from "../../model/records.ts";
+import type { Change } from "../../model/records.ts";
 import { desiredReplicas, isRunSkipped } from "../../model/scale.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
 import { type State, versionKey, type World } from "../../model/world.ts";
@@ -54,19 +54,6 @@ export function updateRollback(
     const isSame = rollback?.id === seen.id && rollback.stage === seen.stage;
     return (isSame ? change(rollback, state) : undefined) ?? unchanged(undefined);
   };
-}
-
-/** Returns the tasks that may still run. One on a lost node reaches no other node, and stops when its node is back. */
-export function remainingTasks(state: State, { stack, removedServiceIds = [] }: DataRollback): readonly Task[] {
-  return [...state.task.values()].filter(
-    (task) =>
-      task.nodeId !== undefined &&
-      (state.service.get(task.serviceId)?.stack === stack || removedServiceIds.includes(task.serviceId)) &&
-      state.node.has(task.nodeId) &&
-      !isStoredAsLost(state, task.nodeId) &&
-      !hasReleasedResources(state, task) &&
-      !isCompleted(state, task),
-  );
 }
 
 /** Returns why the stack must not be stopped now. */

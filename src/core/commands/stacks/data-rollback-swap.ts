@@ -3,6 +3,7 @@
 
 import { idSourceFrom } from "../../base/ids.ts";
 import { isStoredAsLost } from "../../facts/nodes/nodes.ts";
+import { remainingTasks } from "../../facts/stacks/stop-order.ts";
 import { pinOf } from "../../facts/volumes/copies.ts";
 import { isWithin } from "../../facts/volumes/host-folders.ts";
 import { knownFoldersOf } from "../../facts/volumes/known-folders.ts";
@@ -16,7 +17,7 @@ import type { State, World } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { outcomeOf, type Update } from "../base/command.ts";
 import { recordReplacedData, replacedDataName } from "../volumes/replaced-data.ts";
-import { isGivenUp, putRollback, remainingTasks, updateRollback } from "./data-rollback-stages.ts";
+import { isGivenUp, putRollback, updateRollback } from "./data-rollback-stages.ts";
 
 /** `fetch` and `swap` are calls to the item's node. `record` only changes the state, with `recordSwaps`. */
 export type SwapAction = "fetch" | "swap" | "record" | "none";

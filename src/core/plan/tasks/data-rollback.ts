@@ -8,9 +8,10 @@ export const DATA_ROLLBACK_REASON = "its stack gets the data of a backup";
 
 /** A task that has completed stays, or it would run again. */
 export function stopForDataRollback(builder: PlanBuilder, snapshot: ServiceSnapshot): void {
+  const mayStop = !builder.view.waitsForCallersToStop(snapshot);
   for (const task of snapshot.tasks) {
     builder.finishDeregistration(task);
     builder.setStopGeneration(task);
-    if (task.isActive && !task.isCompleted) builder.stopForReplacement(snapshot, task, DATA_ROLLBACK_REASON);
+    if (mayStop && task.isActive && !task.isCompleted) builder.stopForReplacement(snapshot, task, DATA_ROLLBACK_REASON);
   }
 }

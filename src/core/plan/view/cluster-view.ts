@@ -42,6 +42,7 @@ import { type RemovedNeed, removedNeedOf } from "../../facts/stacks/removed-need
 import { pendingMigrationsOf } from "../../facts/stacks/restore-migrations.ts";
 import { callsChangingService, type StartingService, startingServices } from "../../facts/stacks/same-deployment.ts";
 import { type ServiceUse, serviceUses } from "../../facts/stacks/service-uses.ts";
+import { hasRemainingCallers, MAX_CALLER_WAIT_MS } from "../../facts/stacks/stop-order.ts";
 import { folderPinsOf } from "../../facts/volumes/host-folders.ts";
 import { imageVolumePinsOf, pinToInherit } from "../../facts/volumes/image-volumes.ts";
 import { missingPerReplicaVolumes, volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
@@ -446,6 +447,16 @@ export class ClusterView {
       pendingMigrationsOf(this.#world, rollback).some(({ name }) => needed.includes(name)) ||
       unmetAfterRestore(this.#world, version.spec.dependsOn ?? []) !== undefined
     );
+  }
+
+  /** Whether the service goes on for a moment while its stack stops for an exchange of data. */
+  waitsForCallersToStop({ service }: ServiceSnapshot): boolean {
+    const rollback = dataRollbackOf(this.#world.state, service.stack);
+    // The clock may have been set back.
+    if (rollback?.stage !== "stopping" || Math.abs(this.nowMs - rollback.stageSinceMs) >= MAX_CALLER_WAIT_MS)
+      return false;
+    this.planAgainAt(rollback.stageSinceMs + MAX_CALLER_WAIT_MS);
+    return hasRemainingCallers(this.wholeState, rollback, service);
   }
 
   /** How other services use the one with this name. */

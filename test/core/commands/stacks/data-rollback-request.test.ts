@@ -3,6 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import { endBackups } from "#core/commands/backups/cluster-settings.ts";
+import { resolveService } from "#core/commands/base/resolve.ts";
 import { rollbackService } from "#core/commands/services/services.ts";
 import { requestDataRollback } from "#core/commands/stacks/data-rollback-request.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
@@ -184,4 +185,23 @@ test("a plain rollback after one with data does not lead forward to a deployment
   const { rollback } = model.requestDataRollback();
   expect(rollback.returnsTo).toBe(1);
   expect(() => finish(model).apply(rollbackStack("shop", true))).toThrow("already rolled back");
+});
+
+test.each([
+  ["has stopped", true],
+  ["has had two seconds", false],
+])("the database stops only when the application that depends on it %s", (_, stops) => {
+  const model = updatedShop({ depends_on: ["db"] });
+  const isServing = (name: string) =>
+    model
+      .tasks(resolveService(model.state, name).id)
+      .some((task) => task.desired === "running" && !task.deregistration);
+  model.requestDataRollback();
+  model.repository.workOnRollbacks();
+  model.planUntilIdle();
+  expect([isServing("shop_web"), isServing("shop_db")]).toEqual([false, true]);
+  if (stops) model.run(1_900);
+  else model.nowMs += 2_000;
+  model.planUntilIdle();
+  expect(isServing("shop_db")).toBe(false);
 });
