@@ -1,7 +1,9 @@
 // Tests on a real host that services without a restart policy go on as under 0.6.0, and that a container of 0.6.0
-// starts again with its files. It also compares how soon a leftover PID file heals.
+// starts again with its files. It also compares how soon a leftover PID file heals, and exports the stack.
 
-import { afterAll, expect, test } from "vitest";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, expect, onTestFinished, test } from "vitest";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
 import { buildOldVersion } from "../harness/old-version.ts";
@@ -50,7 +52,20 @@ test("an upgrade replaces no task, workers go on, and going back leaves all serv
   const before = await containers(["n1"]);
 
   await must(BINARY, ["upgrade", "--yes"]);
+  const exported = mkdtempSync(join(lab.directory, "export-"));
+  onTestFinished(() => rmSync(exported, { recursive: true }));
+  const exportShop = ["export", "--compose", "--name", "shop", "-o", exported];
+  expect(await davit(BINARY, exportShop)).toMatchObject({
+    exitCode: 4,
+    stderr: expect.stringContaining("run davit deploy once"),
+  });
   expect(await deploy(BINARY, 1)).toContain("nothing to change");
+  expect(await davit(BINARY, exportShop)).toMatchObject({
+    exitCode: 0,
+    stderr: expect.not.stringContaining("warning"),
+  });
+  expect(readFileSync(join(exported, "compose.yaml"), "utf8")).toContain(UNTIL_TOLD);
+  expect(await must(BINARY, ["deploy"], { cwd: exported })).toContain("nothing to change");
   expect(await containers(["n1"])).toEqual(before);
   expect(await endWith(BINARY, "quiet", tell)).toEqual({ isSame: true });
   expect(await endWith(BINARY, "rails", kill)).toEqual({ isSame: false });
