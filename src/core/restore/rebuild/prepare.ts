@@ -6,6 +6,7 @@ import { entriesOf, findSaved, knownDataOf } from "../../backups/cluster/entries
 import { LEFT_OUT } from "../../backups/cluster/left-out.ts";
 import { byName } from "../../base/compare.ts";
 import { DavitError, reasonOf } from "../../base/errors.ts";
+import { formatUtcMinute } from "../../base/format-time.ts";
 import { isActiveToken } from "../../commands/access/tokens.ts";
 import { versionsForNewTasks } from "../../commands/backups/cluster-run-plan.ts";
 import { ChangeSet } from "../../commands/base/change-set.ts";
@@ -17,6 +18,7 @@ import { keepDone } from "../../commands/volumes/completed-services.ts";
 import { describeItem } from "../../facts/cluster/rebuild.ts";
 import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { mainSiteNodes } from "../../facts/nodes/sites.ts";
+import { currentVersion } from "../../facts/services/current-version.ts";
 import type { ClusterBackup } from "../../model/cluster/cluster-backup.ts";
 import type { OldNode, Rebuild, RebuildItem } from "../../model/cluster/rebuild.ts";
 import { stateAfter } from "../../model/draft-state.ts";
@@ -40,6 +42,7 @@ export function prepareRebuild(backupAtMs: number): Command<Rebuild> {
       ...reverted.notes,
       ...images.notes,
       ...stackNotes(backup),
+      ...data.flatMap((one) => liveDatabaseNote(state, backup, one, data) ?? []),
       ...emptyDataNotes(data),
       ...edgeNotes(state),
       ...describeTokensToCheck([...state.userToken.values()].filter((token) => isActiveToken(token, context.nowMs))),
@@ -114,8 +117,45 @@ function dataItem(backup: ClusterBackup, data: ClusterData): RebuildItem | undef
     const reason = leftOut === undefined ? "no backup of it has succeeded" : LEFT_OUT[leftOut].reason;
     return { ...item, bytes: 0, state: "left_out", reason };
   }
-  const { snapshot, diskBytes: bytes, isFile } = saved;
+  const { lastConsistent, isFile } = saved;
+  const { snapshot, bytes } = lastConsistent ?? { snapshot: saved.snapshot, bytes: saved.diskBytes };
   return snapshot === undefined ? undefined : { ...item, snapshot, bytes, ...(isFile && { isFile }), state: "pending" };
+}
+
+/**
+ * Only the database goes back to its last crash-consistent backup. Newer files lack none that its rows name, and the
+ * code stays the one that wrote those files: its migrations run again, as after `davit stack restore`.
+ */
+function liveDatabaseNote(
+  state: State,
+  backup: ClusterBackup,
+  data: ClusterData,
+  all: readonly ClusterData[],
+): string | undefined {
+  const saved = data.leftOut === undefined ? findSaved(backup, data) : undefined;
+  if (saved?.lastConsistent === undefined) return undefined;
+  const { snapshot, atMs } = saved.lastConsistent;
+  const { stack, services } = data;
+  const isUpdated = lastingServices(state).some(
+    (service) => stackOf(service) === stack && currentVersion(state, service).createdAtMs > atMs,
+  );
+  const newer = all.filter((other) => {
+    const isUsedWithIt = other.leftOut === undefined && other.services.some((service) => services.includes(service));
+    return isUsedWithIt && findSaved(backup, other)?.lastConsistent?.atMs !== atMs;
+  });
+  const restore = services.some((service) => service.stack === stack)
+    ? `stack restore ${stack}`
+    : data.kind === "volume" && `volume restore ${data.name}`;
+  return [
+    `${describeItem(data)} returns from its last crash-consistent backup, ${snapshot} of ${formatUtcMinute(atMs)}, and lacks all later writes`,
+    isUpdated && `${stack} has been updated since, and keeps its newer code`,
+    newer.length > 0 &&
+      `The database is unusable if a part of it is in ${newer.map(({ name }) => name).join(" or ")}, which is from another backup`,
+    `The newer backup ${saved.snapshot} of ${formatUtcMinute(saved.atMs)} has read the database live`,
+    restore && `To try that one: \`davit ${restore} --snapshot ${saved.snapshot}\``,
+  ]
+    .filter((sentence) => sentence !== false)
+    .join(". ");
 }
 
 function imageItems(state: State, backup: ClusterBackup): Pick<Rebuild, "items" | "notes"> {

@@ -160,6 +160,49 @@ test("a stack whose last backup has failed returns with the version that wrote i
   ]);
 });
 
+describe("a database that the last backup has read live", () => {
+  const DAY_MS = 86_400_000;
+
+  function rebuiltAfterLiveBackups(cluster: BackedUpCluster): BackedUpCluster {
+    cluster.repository.live.add("shop_db");
+    cluster.nowMs += DAY_MS;
+    cluster.backUp();
+    cluster.nowMs += DAY_MS;
+    return cluster.loseAllHosts();
+  }
+
+  function snapshotOf({ backup }: BackedUpCluster, name: string): string | undefined {
+    return backup.stacks.flatMap(({ entry }) => entry?.data ?? []).find((data) => data.name === name)?.snapshot;
+  }
+
+  test("returns from its crash-consistent backup, beside the newest files, and a note names the live one", () => {
+    const cluster = shop().backUp();
+    const consistent = snapshotOf(cluster, "shop_db");
+    rebuiltAfterLiveBackups(cluster);
+    const live = snapshotOf(cluster, "shop_db");
+    expect(cluster.item("shop_db").snapshot).toBe(consistent);
+    expect(cluster.item("/srv/files").snapshot).toBe(snapshotOf(cluster, "/srv/files"));
+    const note = cluster.rebuild.notes.at(-1);
+    expect(note).toContain(`crash-consistent backup, ${consistent} of`);
+    expect(note).toContain(`\`davit stack restore shop --snapshot ${live}\``);
+    expect(note).not.toMatch(/updated since|unusable/);
+  });
+
+  test("keeps the newer code, and the note says so, and names the other data of its service", () => {
+    const db = on("n1", "db:/db", "wal:/wal");
+    const cluster = new BackedUpCluster().compose("shop", { db, web: {} }).backUp();
+    rebuiltAfterLiveBackups(cluster.compose("shop", { db, web: { image: "web:v2" } }));
+    expect(specOf(cluster.state, resolveService(cluster.state, "shop_web")).template.container.image).toContain("v2");
+    expect(cluster.rebuild.notes.join()).toMatch(/shop has been updated since.*a part of it is in shop_wal,/);
+  });
+
+  test("returns from the live backup if it has no other", () => {
+    const cluster = rebuiltAfterLiveBackups(shop());
+    expect(cluster.item("shop_db").snapshot).toBe(snapshotOf(cluster, "shop_db"));
+    expect(cluster.rebuild.notes).toEqual([expect.stringContaining("database may be damaged")]);
+  });
+});
+
 test("the stored image that a service runs is saved, and its stack waits for it", () => {
   const cluster = shop();
   const [used = "", unused = ""] = ["a", "b"].map((digit) => referenceOf("app:1", `sha256:${digit.repeat(64)}`));
