@@ -1,6 +1,8 @@
 // Causes the problems of data that no other host has, and of live backups of a database, and runs their remedies.
 
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
+import { backupStatus } from "#dashboard/model/backups.ts";
 import { confinedTo } from "#test/api/confined/set-up.ts";
 import { serve, type Serving } from "#test/api/serving.ts";
 import { BackedUpCluster, on } from "#test/fakes/backed-up-cluster.ts";
@@ -108,6 +110,27 @@ test("a confined token, which cannot see the cluster's backups, gets no such pro
   const serving = await afterDay(shop("db:/db").backUp(OUTSIDE));
   const { ci } = await confinedTo(serving, "shop");
   expect((await ci("GET /v1/status")).problems.map(({ kind }) => kind)).not.toContain(KIND);
+});
+
+test("a confined token is told that data has no backup only if the cluster has none", async () => {
+  const model = shop("db:/db", "/srv/files:/files");
+  const serving = await serve({ model });
+  const { ci } = await confinedTo(serving, "shop");
+  const named = async (): Promise<readonly unknown[]> => {
+    const { volumesWithoutBackup, hostDataWithoutBackup } = await ci("GET /v1/status");
+    return [volumesWithoutBackup, hostDataWithoutBackup?.map(({ path }) => path)];
+  };
+  expect(await named()).toEqual([["shop_db"], ["/srv/files"]]);
+  model.backUp(OUTSIDE);
+  serving.backend.notifyChange();
+  expect(await named()).toEqual([undefined, undefined]);
+  const volume = await ci("GET /v1/volumes/{ref}", { ref: "shop_db" });
+  expect([volume.protection, backupStatus(volume)]).toEqual([undefined, ["quiet", "shown only to admins"]]);
+  expect(JSON.stringify(volume)).not.toContain("/srv/backups");
+  model.presence.set(asId("n1"), "lost");
+  serving.backend.run(60_000);
+  const remedies = (await ci("GET /v1/status")).problems.map(({ remedy }) => remedy).join();
+  expect(remedies).toContain("ask an admin for a restore from the cluster's backup");
 });
 
 test("a live backup of a database fails the command, and a restore takes the crash-consistent one", async () => {

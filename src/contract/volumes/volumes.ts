@@ -176,6 +176,8 @@ const volumeSchema = z
     protection: optional(protectionSchema),
     /** Set if a service writes data to the volume that davit could back up, and no backup of it is known. */
     lacksBackup: optional(z.literal(true)),
+    /** Set instead of `lacksBackup` if the cluster has backups that this confined token cannot see. */
+    isBackupHidden: optional(z.literal(true)),
     /** Names of the services that mount it. */
     services: optional(z.array(text)),
     /**

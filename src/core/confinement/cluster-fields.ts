@@ -28,6 +28,7 @@ const VERDICTS: { readonly [Field in keyof Cluster]-?: Verdict<NonNullable<Clust
   logRetention: READ_ONLY,
   restore: { show: ownHolds, isWritable: true },
   backup: ADMINS_ONLY,
+  isBackupHidden: ADMINS_ONLY,
   rebuild: ADMINS_ONLY,
   origin: ADMINS_ONLY,
   encryption: ADMINS_ONLY,
@@ -84,7 +85,8 @@ export function visibleCluster(cluster: Cluster, pattern: string, hide: TextFilt
     field,
     cluster[field] === undefined ? undefined : VERDICTS[field].show?.(cluster[field] as never, pattern, hide),
   ]);
-  return Object.fromEntries(entries.filter(([, value]) => value !== undefined)) as Cluster;
+  const visible = Object.fromEntries(entries.filter(([, value]) => value !== undefined)) as Cluster;
+  return cluster.backup === undefined || cluster.backup.isOff === true ? visible : { ...visible, isBackupHidden: true };
 }
 
 export function changesOnlyWritableFields(before: Cluster, after: Cluster): boolean {

@@ -69,6 +69,8 @@ export type Cluster = {
   readonly restore?: RestoreRecord;
   /** Present while the whole cluster is backed up. */
   readonly backup?: ClusterBackup;
+  /** Never stored. It takes the place of `backup` in the state that a confined token sees. */
+  readonly isBackupHidden?: true;
   /** Present from `davit init --from` until all data is back, or until the user dismisses its warnings. */
   readonly rebuild?: Rebuild;
   readonly origin?: ClusterOrigin;

@@ -55,10 +55,12 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, context: Re
   const folder = group.length === 1 ? group[0]?.folder : undefined;
   const emptyStart = folder === undefined ? "without their data" : `with only what was deployed of '${folder}'`;
   const alternatives = others.length === 0 ? "" : `. Only if you want different data, run ${others.join(", or ")}`;
-  const advice =
-    best === undefined
-      ? `run ${emptyCommand} (the services then start ${emptyStart}: davit knows of no second copy, old data or backup)`
-      : `run ${best}${alternatives}. As a last resort, run ${emptyCommand} (the services then start ${emptyStart})`;
+  const isHidden = group.some(({ isBackupHidden }) => isBackupHidden);
+  const lastResort = `As a last resort, run ${emptyCommand} (the services then start ${emptyStart})`;
+  const withoutChoice = isHidden
+    ? `ask an admin for a restore from the cluster's backup. ${lastResort}`
+    : `run ${emptyCommand} (the services then start ${emptyStart}: davit knows of no second copy, old data or backup)`;
+  const advice = best === undefined ? withoutChoice : `run ${best}${alternatives}. ${lastResort}`;
   const unfinished = group.find(({ copy }) => copy !== undefined && copy.at === undefined);
   return unfinished?.copy === undefined
     ? advice

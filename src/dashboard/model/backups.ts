@@ -64,7 +64,7 @@ export function repositoriesOf({ plans, last }: ProtectionView): string | undefi
 }
 
 /** The volume's own operations and settings go first. */
-export function backupStatus({ backup = {}, protection, transfer }: VolumeView): Status {
+export function backupStatus({ backup = {}, protection, isBackupHidden, transfer }: VolumeView): Status {
   if (transfer !== undefined && transfer.from === undefined) return ["busy", "replacing its data"];
   const { run, obstacles, failures, warnings, lastAt } = backup;
   if (run !== undefined) return run.isOverdue === true ? ["warn", "overdue"] : ["busy", RUNNING_LABELS[run.kind]];
@@ -72,7 +72,7 @@ export function backupStatus({ backup = {}, protection, transfer }: VolumeView):
   if (obstacles !== undefined) return ["bad", "cannot be backed up"];
   const failure = failures?.find((candidate) => isUnresolvedFailure(candidate, backup));
   if (failure !== undefined) return ["bad", `${OPERATION_NOUNS[failure.kind]} failed`];
-  if (protection === undefined) return ["quiet", "no backups"];
+  if (protection === undefined) return ["quiet", isBackupHidden === true ? "shown only to admins" : "no backups"];
   if (protection.state !== "backed_up") return protectionStatus(protection);
   if (lastAt === undefined) return ["quiet", "restored from a backup"];
   return warnings === undefined ? protectionStatus(protection) : ["warn", "backed up with a warning"];

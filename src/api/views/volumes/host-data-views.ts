@@ -3,14 +3,15 @@
 import type { StatusView } from "#contract/monitoring/status.ts";
 import { allProtectionsOf, deservesBackup } from "#core/backups/protection/protection.ts";
 import { matchesStack } from "#core/model/services/stack-name.ts";
-import type { State } from "#core/model/world.ts";
+import { findCluster, type State } from "#core/model/world.ts";
 import { protectionView } from "./backup-views.ts";
 
-/** A token that is limited to a stack sees only what that one writes. */
+/** A token that is limited to a stack sees only what that one writes, and nothing if its backups are hidden. */
 export function hostDataFields(
   state: State,
   stackLimit: string | undefined,
 ): Pick<StatusView, "hostData" | "hostDataWithoutBackup"> {
+  if (findCluster(state)?.isBackupHidden === true) return {};
   const hostData = allProtectionsOf(state).flatMap((protection) => {
     const { kind, name, node, services } = protection.data;
     const service = services.find(({ stack }) => stackLimit === undefined || matchesStack(stackLimit, stack))?.name;

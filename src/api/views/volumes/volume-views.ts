@@ -40,7 +40,7 @@ import {
 import { listOf } from "#core/model/lists.ts";
 import type { PendingDataDeletion } from "#core/model/nodes/host-leftovers.ts";
 import type { Node, Service, Volume } from "#core/model/records.ts";
-import type { State, World } from "#core/model/world.ts";
+import { findCluster, type State, type World } from "#core/model/world.ts";
 import { upgradeWaitReason } from "#core/protocol/volume-operations.ts";
 import { configurationGroupOf } from "#core/volumes/configuration-groups.ts";
 import { otherVolumesToSwitch, sameMomentOf } from "#core/volumes/volume-groups.ts";
@@ -153,12 +153,16 @@ function backupFields(
   state: State,
   volume: Volume,
   services: readonly Service[],
-): Pick<VolumeView, "backup" | "protection" | "lacksBackup"> {
+): Pick<VolumeView, "backup" | "protection" | "lacksBackup" | "isBackupHidden"> {
   const protection = volumeProtectionOf(state, volume, services);
+  const hasNone = protection.data.kind === "volume" && lacksBackup(state, protection);
+  const isHidden = findCluster(state)?.isBackupHidden === true;
+  const isKnown = !isHidden || protection.plans.length > 0 || protection.last !== undefined;
+  const isData = (volume.originalName ?? volume.perReplica) === undefined;
   return {
     ...optionalField("backup", volumeBackupView(state, volume, protection)),
-    ...((volume.originalName ?? volume.perReplica) === undefined && { protection: protectionView(protection) }),
-    ...(protection.data.kind === "volume" && lacksBackup(state, protection) && { lacksBackup: true }),
+    ...(isData && isKnown && { protection: protectionView(protection) }),
+    ...(hasNone && (isHidden ? { isBackupHidden: true } : { lacksBackup: true })),
   };
 }
 

@@ -36,7 +36,8 @@ export function restoreDataWarnings(
     const nodes = [...(other.tiedTo ?? other.nodes), ...(other.removedNodes ?? [])];
     if (other.id === volume.id || service === undefined || isOfOtherReplica) return [];
     const hasOnlySentFiles =
-      other.folder !== undefined && (other.lacksBackup ?? other.backup ?? other.copy) === undefined;
+      other.folder !== undefined &&
+      (other.lacksBackup ?? other.isBackupHidden ?? other.backup ?? other.copy) === undefined;
     if (nodes.length === 0 || nodes.includes(node) || hasOnlySentFiles) return [];
     const copyNote = other.copy?.at === undefined ? "" : `. Its second copy on ${other.copy.node} becomes old data`;
     return `${service} also mounts ${other.name}, which stays on ${nodes.join(", ")}. The service cannot start until that volume is on ${node} too${copyNote}`;
