@@ -9,6 +9,7 @@ import {
   taskSectionKey,
   taskAssignment,
 } from "#core/assignments/assignments.ts";
+import { otherCopiesOf } from "#core/assignments/other-copies.ts";
 import { routedVersionOf } from "#core/assignments/readiness-ports.ts";
 import { sentFileFields } from "#core/assignments/sent-files.ts";
 import { stoppingAssignment } from "#core/assignments/stopping-assignment.ts";
@@ -19,7 +20,6 @@ import { usedConfigIds } from "#core/facts/services/used-configs.ts";
 import { isOnHoldFor } from "#core/facts/volumes/blocked-volumes.ts";
 import { findKeptHostname, replicaOf } from "#core/facts/volumes/hostnames.ts";
 import { knownFoldersOn } from "#core/facts/volumes/known-folders.ts";
-import { otherCopiesOf } from "#core/facts/volumes/other-copies.ts";
 import type { LoginsAssignment, Assignments, AssignmentSection } from "#core/model/assignments.ts";
 import type { KeptHostname } from "#core/model/lists.ts";
 import type { Node, ServiceVersion, Task } from "#core/model/records.ts";

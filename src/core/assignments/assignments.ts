@@ -17,7 +17,6 @@ import { copyOn, createdNodesOf, pinOf } from "../facts/volumes/copies.ts";
 import { lastingHostnameOf } from "../facts/volumes/hostnames.ts";
 import { knownFoldersOn } from "../facts/volumes/known-folders.ts";
 import { localDataOf } from "../facts/volumes/local-data.ts";
-import { otherCopiesOf } from "../facts/volumes/other-copies.ts";
 import { mountedVolumeName } from "../facts/volumes/per-replica-volumes.ts";
 import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
 import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/functions/function.ts";
@@ -39,6 +38,7 @@ import {
 } from "../model/services/service-spec.ts";
 import { chosenFailureActionOf } from "../model/services/update-policy.ts";
 import { findCluster, type State, versionKey } from "../model/world.ts";
+import { otherCopiesOf } from "./other-copies.ts";
 import { portFieldsOf, routedVersionOf } from "./readiness-ports.ts";
 import { routeRequestFields } from "./route-request.ts";
 import { sentFileFields } from "./sent-files.ts";

@@ -41,7 +41,7 @@ export function missingBackupCause(state: State, record: VolumeBackup): MissingB
 }
 
 /** Whether a listing has shown that the last backup is gone. */
-export function isLastBackupGone({ lastBackup }: VolumeBackup): boolean {
+function isLastBackupGone({ lastBackup }: VolumeBackup): boolean {
   return lastBackup?.absence !== undefined && lastBackup.absence.kind !== "unreadable";
 }
 

@@ -1,9 +1,7 @@
 // Chooses the volumes and the node that the advice for lost data names, so that the command works when it is pasted.
 // Pure.
 
-import { nodeWithBackups, nodeWithClusterBackups } from "../backups/protection/own-node.ts";
-import { volumeProtectionOf } from "../backups/protection/protection.ts";
-import { backupRecordOf } from "../backups/volume-backups.ts";
+import { nodesWithBackupsOf, volumeProtectionOf } from "../backups/protection/protection.ts";
 import { byName } from "../base/compare.ts";
 import type { NodeId } from "../base/ids.ts";
 import { mainSiteNodes } from "../facts/nodes/sites.ts";
@@ -46,10 +44,7 @@ function isWorking({ state, presence }: World, id: NodeId): boolean {
 function restoreTargetOf(world: World, nowMs: number, group: readonly Volume[], from: NodeId): RestoreTarget {
   const { state } = world;
   const ids = group.map(({ id }) => id);
-  const holders = new Set([
-    nodeWithClusterBackups(state),
-    ...ids.map((id) => nodeWithBackups(state, backupRecordOf(state, id))),
-  ]);
+  const holders = nodesWithBackupsOf(state, group);
   const apart = bestNodeFor(world, nowMs, ids, from, (id) => (holders.has(id) ? "it has the backups" : undefined));
   const placement = "nodeId" in apart ? apart : bestNodeFor(world, nowMs, ids, from);
   if ("nodeId" in placement) return { restoreNode: state.node.get(placement.nodeId)?.name };

@@ -318,7 +318,8 @@ async function abandonData(
       this,
       `the global service starts on ${node} with whatever ${name} holds there; the other nodes keep their data`,
     );
-  if (node !== undefined && before.backup?.lastAt !== undefined)
+  // The backups of the whole cluster go on.
+  if (node !== undefined && before.backup?.lastAt !== undefined && before.backup.repository !== undefined)
     printInfo(
       this,
       `davit cannot tell whether the data now in use is that of the earlier backups, so backups of ${name} pause. If the data is right, run \`davit volume backup ${name} --force\``,

@@ -157,17 +157,21 @@ async function findMovingServices(context: CliContext, { id }: NodeView): Promis
   );
 }
 
-type IdleData = { readonly withBackups: readonly VolumeView[]; readonly unused: readonly VolumeView[] };
+export type Named = { readonly name: string };
+type IdleData = { readonly withBackups: readonly Named[]; readonly unused: readonly VolumeView[] };
 
-/** Returns the volumes whose backups are on this node, and the unused volumes that have data only on this node. */
+/** Returns what has its backups on this node, and the unused volumes that have data only on this node. */
 export async function findIdleData(context: CliContext, { name }: NodeView): Promise<IdleData> {
   const client = await context.client();
-  const volumes = await client("GET /v1/volumes");
+  const [volumes, status] = await Promise.all([client("GET /v1/volumes"), client("GET /v1/status")]);
+  const isHere = (repository = ""): boolean => repository.startsWith(`${name}:`);
   return {
-    withBackups: volumes.filter(
-      ({ backup }) =>
-        (backup?.lastAt ?? backup?.missing) !== undefined && backup?.repository?.startsWith(`${name}:`) === true,
-    ),
+    withBackups: [
+      ...(isHere(status.backup?.repository) ? [{ name: "all stacks" }] : []),
+      ...volumes.filter(
+        ({ backup }) => (backup?.lastAt ?? backup?.missing) !== undefined && isHere(backup?.repository),
+      ),
+    ],
     unused: volumes.filter(
       ({ nodes, tiedTo = nodes, services = [], replaced }) =>
         services.length === 0 && replaced === undefined && tiedTo.join() === name,
@@ -175,7 +179,7 @@ export async function findIdleData(context: CliContext, { name }: NodeView): Pro
   };
 }
 
-export function namesOf(volumes: readonly VolumeView[]): string {
+export function namesOf(volumes: readonly Named[]): string {
   return volumes.map(({ name }) => name).join(", ");
 }
 

@@ -2,7 +2,6 @@
 // key, and afterwards brings the standby back. The coordinator decides whether the node is dead.
 
 import type { JoinRequest, NodeView } from "#contract/nodes/nodes.ts";
-import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { formatMeshEndpoint } from "#core/model/network/mesh-endpoint.ts";
 import { knownHostLinesFor, parseKnownHosts, removeKeyCommand } from "#ssh/config/known-hosts.ts";
@@ -10,7 +9,7 @@ import { fingerprintOfKeyLine } from "#ssh/keys/host-keys.ts";
 import { Consent } from "../../base/consent.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { installStandby, readStandby, waitUntilSettled } from "../standby/settle.ts";
-import { findIdleData, namesOf } from "./bound-volumes.ts";
+import { findIdleData, type Named, namesOf } from "./bound-volumes.ts";
 import { type NewHostKey, newHostKeyOf } from "./host-keys.ts";
 
 export function hasAddress(
@@ -72,7 +71,7 @@ export async function printConsequences(context: CliContext, old: NodeView, requ
   const volumes = await client("GET /v1/volumes");
   const { standby, lostStandby } = await client("GET /v1/standby");
   const isAtSameAddress = hasAddress(old, request);
-  const loss = (what: string, lost: readonly VolumeView[], remark = ""): string | false =>
+  const loss = (what: string, lost: readonly Named[], remark = ""): string | false =>
     lost.length > 0 && `  - ${what} ${namesOf(lost)}${remark}`;
   const current = volumes.filter(({ nodes }) => nodes.includes(name));
   const copies = volumes.filter(({ copy, oldOn }) => copy?.node === name || oldOn?.includes(name));

@@ -21,7 +21,7 @@ function usedRepositoryOf(record: VolumeBackup): string | undefined {
 }
 
 /** Returns the node whose disk has the backups. Unless a node has told, /PATH counts as a share, and NODE:/PATH does not. */
-export function nodeWithBackups(state: State, record: VolumeBackup): NodeId | undefined {
+function nodeWithBackups(state: State, record: VolumeBackup): NodeId | undefined {
   const storage = record.lastBackup?.storage;
   if (storage !== undefined) return storage.kind === "disk" ? storage.nodeId : undefined;
   return namedNodeOf(state, usedRepositoryOf(record) ?? "");
@@ -47,6 +47,17 @@ export function nodeWithClusterBackups(state: State): NodeId | undefined {
     entriesOf(backup).every(({ data }) => data.every(({ node }) => node === first?.name));
   const id = isOnlyOnFirst ? first?.id : namedNodeOf(state, backup.repository);
   return isOnNetwork(state.nodeStatus.get(id ?? ""), repository.path) ? undefined : id;
+}
+
+/** Returns the node whose disk has this repository of the volume, or of the cluster. */
+export function nodeWithRepository(
+  state: State,
+  { repository, isOfCluster }: { readonly repository: string; readonly isOfCluster?: true },
+  volume: Volume | undefined,
+): NodeId | undefined {
+  if (isOfCluster === true || volume === undefined) return nodeWithClusterBackups(state);
+  const record = backupRecordOf(state, volume.id);
+  return usedRepositoryOf(record) === repository ? nodeWithBackups(state, record) : namedNodeOf(state, repository);
 }
 
 /** Returns undefined also if nothing can be done: the node is away, or no other node could hold the backups. */

@@ -2,6 +2,7 @@
 // failed. A volume's own backups and those of the whole cluster both count, so that no screen knows only one kind. Pure.
 
 import type { ProtectionView } from "#contract/volumes/backups.ts";
+import type { NodeId } from "../../base/ids.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { isGlobalService, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { localDataOf } from "../../facts/volumes/local-data.ts";
@@ -17,7 +18,7 @@ import { preferCrashConsistent } from "../consistency.ts";
 import { hasSameOriginAsLastBackup } from "../kept-backups.ts";
 import { missingBackupCause } from "../presence.ts";
 import { backupRecordOf, describeMissingBackup, repositoryOf, restoredBackupOf } from "../volume-backups.ts";
-import { nodeWithBackups, nodeWithClusterBackups } from "./own-node.ts";
+import { nodeWithRepository } from "./own-node.ts";
 
 type Place = { readonly repository: string; readonly isOfCluster?: true };
 
@@ -84,6 +85,16 @@ export function allProtectionsOf(state: State): readonly Protection[] {
   return knownDataOf(state, selectionOf(state)).map((data) => protectionOf(state, data));
 }
 
+/** Returns the nodes whose disks have the last backups of these volumes, or get the next ones. */
+export function nodesWithBackupsOf(state: State, volumes: readonly Volume[]): ReadonlySet<NodeId> {
+  return new Set(
+    volumes.flatMap((volume) => {
+      const { plans, last } = volumeProtectionOf(state, volume);
+      return [...plans, ...(last ? [last] : [])].flatMap((place) => nodeWithRepository(state, place, volume) ?? []);
+    }),
+  );
+}
+
 /** Whether the loss of its node would take the data, and that matters. */
 export function lacksBackup(state: State, { last, data }: Protection): boolean {
   return last === undefined && deservesBackup(state, data);
@@ -114,11 +125,9 @@ function judge(
   if (plans.length === 0 && data.leftOut !== undefined) return "left_out";
   if (last === undefined) return "none";
   if (newest?.liveDatabase !== undefined) return "live_database";
-  const holderOf = ({ isOfCluster }: KnownBackup): string | undefined =>
-    isOfCluster === true
-      ? nodeWithClusterBackups(state)
-      : data.volume && nodeWithBackups(state, backupRecordOf(state, data.volume.id));
-  const isOnOwnNode = data.nodeId !== undefined && [last, ...backups].every((one) => holderOf(one) === data.nodeId);
+  const isOnOwnNode =
+    data.nodeId !== undefined &&
+    [last, ...backups].every((one) => nodeWithRepository(state, one, data.volume) === data.nodeId);
   return isOnOwnNode ? "on_own_node" : "backed_up";
 }
 

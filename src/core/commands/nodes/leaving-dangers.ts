@@ -1,6 +1,9 @@
 // Finds the dangers of draining or removing a node. It places the node's tasks on the other nodes as the planner would,
 // one after the other, so that it also notices services that lack room only together. Pure.
 
+import { entriesOf, selectionOf } from "../../backups/cluster/entries.ts";
+import { nodeWithClusterBackups, nodeWithRepository } from "../../backups/protection/own-node.ts";
+import { backupRecordOf } from "../../backups/volume-backups.ts";
 import { byName } from "../../base/compare.ts";
 import type { Danger } from "../../base/errors.ts";
 import { isLost } from "../../facts/nodes/nodes.ts";
@@ -66,7 +69,11 @@ export function removalDangers(
   const isReady = world.presence.get(node.id) === "ready";
   const { state } = world;
   const volumes = [...state.volume.values()].sort(byName);
-  const danger = (list: readonly Volume[], what: string, hint: (first: string) => string): readonly Danger[] =>
+  const danger = (
+    list: readonly { readonly name: string }[],
+    what: string,
+    hint: (first: string) => string,
+  ): readonly Danger[] =>
     list.slice(0, 1).map(({ name }) => ({
       kind: "data_stays_on_node",
       subject: node.name,
@@ -74,8 +81,11 @@ export function removalDangers(
       hint: `${isReady ? "" : "wait until the host is back, and "}${hint(name)}`,
     }));
   const isInUse = (volume: Volume): boolean => volume.originalName === undefined && !isConfiguration(state, volume);
-  const hasBackupsHere = ({ id, backup }: Volume): boolean =>
-    state.volumeBackup.get(id)?.lastBackup !== undefined && backup?.repository?.startsWith(`${node.name}:`) === true;
+  const hasBackupsHere = (volume: Volume): boolean =>
+    volume.backup !== undefined &&
+    backupRecordOf(state, volume.id).lastBackup !== undefined &&
+    nodeWithRepository(state, volume.backup, volume) === node.id;
+  const hasClusterBackups = nodeWithClusterBackups(state) === node.id && entriesOf(selectionOf(state)).length > 0;
   // Nothing can be saved from a host that its owner has given up. Otherwise the removal goes on when the host is back.
   const dataDangers =
     !isReady && (force || node.confirmedDeadAtMs !== undefined)
@@ -95,6 +105,11 @@ export function removalDangers(
             volumes.filter(hasBackupsHere),
             "the backups of",
             () => "copy their folder to another place, and name that in x-davit.backup",
+          ),
+          ...danger(
+            hasClusterBackups ? [{ name: "all stacks" }] : [],
+            "the backups of",
+            () => "back up to another place first: `davit backup --to REPOSITORY`",
           ),
         ];
   return [...serviceDangers(world, nowMs, node), ...dataDangers];

@@ -2,7 +2,7 @@
 // services start from the replica. This happens on request, or automatically if the replica is recent enough. The data
 // on the lost node remains as stale data and is never reused automatically. Pure.
 
-import { isLastBackupGone } from "../../backups/presence.ts";
+import { type KnownBackup, volumeProtectionOf } from "../../backups/protection/protection.ts";
 import { type Danger, DavitError } from "../../base/errors.ts";
 import type { NodeId, VolumeId } from "../../base/ids.ts";
 import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
@@ -21,7 +21,6 @@ import {
 import { mountedTogether } from "../../facts/volumes/volume-users.ts";
 import type { Volume } from "../../model/records.ts";
 import { matchesStack } from "../../model/services/stack-name.ts";
-import type { VolumeBackup } from "../../model/volumes/volume-backup.ts";
 import type { VolumePin } from "../../model/volumes/volume-pin.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS, type VolumeReplica } from "../../model/volumes/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
@@ -257,7 +256,7 @@ function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOu
     // Keep the flag if the volume was reset to empty before this replica was made: the replica lacks the old data too.
     const wasResetToEmpty =
       pin.wasResetToEmpty === true && lostNodeIds.length > 0 && replica.isSourceAbandoned !== true;
-    const skippedBackup = backupNewerThan(replica, state.volumeBackup.get(volumeId), nowMs);
+    const skippedBackup = backupNewerThan(replica, volumeProtectionOf(state, volume).last, nowMs);
     changeSet.addChange(putPin(withFields(next, { skippedBackup, wasResetToEmpty })));
     endRestore(state, changeSet, volume);
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
@@ -271,11 +270,9 @@ function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOu
 
 function backupNewerThan(
   { snapshotAtMs = 0 }: VolumeReplica,
-  record: VolumeBackup | undefined,
+  backup: KnownBackup | undefined,
   promotedAtMs: number,
 ): VolumePin["skippedBackup"] {
-  const backup =
-    record === undefined || isLastBackupGone(record) ? undefined : (record.newerBackup ?? record.lastBackup);
   if (backup === undefined || backup.atMs <= snapshotAtMs) return undefined;
   return { snapshot: backup.snapshot, newerByMs: backup.atMs - snapshotAtMs, promotedAtMs };
 }

@@ -2,6 +2,7 @@
 // user. A transfer is a stored record, so it survives a coordinator restart. A transfer without `from` is an import.
 // transfer-stages.ts has the steps that follow. Pure.
 
+import { nodesWithBackupsOf } from "../../backups/protection/protection.ts";
 import { DavitError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { checkNoDataRollback } from "../../facts/cluster/data-rollbacks.ts";
@@ -126,12 +127,9 @@ function chooseTargetNode(
   const exclusionOf = (id: NodeId): string | undefined =>
     oldNodeIds.includes(id) ? OLD_COPY_REASON : (unsuitableNodes?.get(id) ?? partnerProblem(world, volumes, id));
   // The node with the volumes' backups is the last choice, because one disk failure would then destroy both.
-  const hasBackups = (id: NodeId): boolean =>
-    volumes.some(({ id: volumeId, backup }) =>
-      (backup ?? world.state.volumeBackup.get(volumeId))?.repository?.startsWith(`${nodeName(world.state, id)}:`),
-    );
+  const holders = nodesWithBackupsOf(world.state, volumes);
   const preferred = bestNodeFor(world, nowMs, volumeIds, from.id, (id) =>
-    hasBackups(id) ? "it has the backups" : exclusionOf(id),
+    holders.has(id) ? "it has the backups" : exclusionOf(id),
   );
   const placement = "nodeId" in preferred ? preferred : bestNodeFor(world, nowMs, volumeIds, from.id, exclusionOf);
   const node = "nodeId" in placement ? world.state.node.get(placement.nodeId) : undefined;

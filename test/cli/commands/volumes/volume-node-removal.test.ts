@@ -3,7 +3,8 @@
 import { expect, test } from "vitest";
 import { nextLineage } from "#core/model/volumes/data-history.ts";
 import { recoveryAdvice } from "#core/volumes/data-advice.ts";
-import { deploy } from "#test/api/serving.ts";
+import { deploy, serve } from "#test/api/serving.ts";
+import { BackedUpCluster, on } from "#test/fakes/backed-up-cluster.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { setList } from "#test/set-list.ts";
@@ -32,6 +33,14 @@ test("`node drain` and `node rm` name the backups and the unused volumes on the 
     expect(cli.stderr).toContain("n1 has the backups of shop_data");
     expect(cli.stderr).toContain("n1 has the only data of shop_data, which no service uses");
   }
+});
+
+test("`node drain` says that the node has the backups of the whole cluster", async () => {
+  const model = new BackedUpCluster().compose("shop", { db: on("n1", "/srv/db:/db") });
+  const { client } = await serve({ model: model.backUp({ repository: "n2:/srv/backups" }) });
+  const cli = new Harness({ client });
+  expect(await cli.run("node", "drain", "n2"), cli.stderr).toBe(0);
+  expect(cli.stdout).toContain("n2 has no tasks left, but it still has the backups of all stacks");
 });
 
 test("`node rm` mentions that the node has the second copy of an unused volume", async () => {
