@@ -1,6 +1,7 @@
 // Tests what `node drain` and `node rm` say about the data on a node, and when they refuse to delete it.
 
 import { expect, test } from "vitest";
+import { asId } from "#core/base/ids.ts";
 import { nextLineage } from "#core/model/volumes/data-history.ts";
 import { recoveryAdvice } from "#core/volumes/data-advice.ts";
 import { deploy, serve } from "#test/api/serving.ts";
@@ -41,6 +42,19 @@ test("`node drain` says that the node has the backups of the whole cluster", asy
   const cli = new Harness({ client });
   expect(await cli.run("node", "drain", "n2"), cli.stderr).toBe(0);
   expect(cli.stdout).toContain("n2 has no tasks left, but it still has the backups of all stacks");
+});
+
+test("`volume adopt` says that backups pause only if the volume has its own", async () => {
+  const model = new BackedUpCluster().compose("shop", { db: { volumes: ["db:/db"] } }).backUp();
+  const { client } = await serve({ model });
+  const {
+    nodes: [node = ""],
+  } = await client("GET /v1/volumes/{ref}", { ref: "shop_db" });
+  const other = node === "n1" ? "n2" : "n1";
+  model.presence.set(asId(node), "lost");
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "adopt", "shop_db", "--node", other, "--yes"), cli.stderr).toBe(0);
+  expect(cli.stderr).not.toContain("pause");
 });
 
 test("`node rm` mentions that the node has the second copy of an unused volume", async () => {

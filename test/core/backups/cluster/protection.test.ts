@@ -60,3 +60,18 @@ test("a promotion records a backup of the cluster that is newer than the second 
   cluster.apply(promoteVolumeReplica("shop_db", cluster.worldOf));
   expect(cluster.state.volumePin.get(id)?.skippedBackup?.snapshot).toBe("cc000001");
 });
+
+test.each([
+  [{ kind: "disk", nodeId: asId<"node">("n2") }, ["the backups of shop_db"]],
+  [{ kind: "share" }, []],
+] as const)("a volume's own backups in a /PATH hold up a node's removal only on its disk: %j", (storage, messages) => {
+  const cluster = shop();
+  const { state, volume } = cluster;
+  const backup = { repository: "/srv/backups" };
+  state.volume.set(volume.id, { ...volume, backup });
+  const lastBackup = { atMs: 1, snapshot: "a1", bytes: 1, storage };
+  state.volumeBackup.set(volume.id, { id: volume.id, usedSettings: { ...backup, password: "x" }, lastBackup });
+  const node = state.node.get(asId("n2")) ?? expect.fail("no node");
+  const dangers = removalDangers(cluster.world(), cluster.nowMs, node, {});
+  expect(dangers.map(({ message }) => message)).toEqual(messages.map((text) => expect.stringContaining(text)));
+});
