@@ -10,17 +10,17 @@ import type { Volume } from "#core/model/records.ts";
 import { BackedUpCluster } from "#test/fakes/backed-up-cluster.ts";
 
 /** The database starts on n1. */
-function shop(): BackedUpCluster & { readonly volume: Volume } {
+function shop(): BackedUpCluster & { readonly db: Volume } {
   const cluster = new BackedUpCluster(["n1"]).compose("shop", { db: { volumes: ["db:/db"] } });
   for (const name of ["n2", "n3"]) cluster.node(name);
   const [volume = expect.fail("no volume")] = cluster.state.volume.values();
-  return Object.assign(cluster, { volume });
+  return Object.assign(cluster, { db: volume });
 }
 
 test("a node learns that its data may be restored elsewhere before the first backup, and no run changes that", () => {
   const cluster = shop();
   const [task = expect.fail("no task")] = cluster.state.task.values();
-  const hasBackup = (): true | undefined => otherCopiesOf(cluster.state, cluster.volume, task).hasBackup;
+  const hasBackup = (): true | undefined => otherCopiesOf(cluster.state, cluster.db, task).hasBackup;
   expect(hasBackup()).toBeUndefined();
   cluster.setBackup({ exclude: ["shop_db"] });
   expect(hasBackup()).toBeUndefined();
@@ -54,7 +54,7 @@ test.each([
 
 test("a promotion records a backup of the cluster that is newer than the second copy", () => {
   const cluster = shop();
-  const { id } = cluster.volume;
+  const { id } = cluster.db;
   cluster.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: asId("n2"), snapshotAtMs: cluster.nowMs });
   cluster.backUp().presence.set(asId("n1"), "lost");
   cluster.apply(promoteVolumeReplica("shop_db", cluster.worldOf));
@@ -66,7 +66,7 @@ test.each([
   [{ kind: "share" }, []],
 ] as const)("a volume's own backups in a /PATH hold up a node's removal only on its disk: %j", (storage, messages) => {
   const cluster = shop();
-  const { state, volume } = cluster;
+  const { state, db: volume } = cluster;
   const backup = { repository: "/srv/backups" };
   state.volume.set(volume.id, { ...volume, backup });
   const lastBackup = { atMs: 1, snapshot: "a1", bytes: 1, storage };

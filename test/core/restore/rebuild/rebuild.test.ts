@@ -196,6 +196,12 @@ describe("a database that the last backup has read live", () => {
     expect(cluster.rebuild.notes.join()).toMatch(/shop has been updated since.*a part of it is in shop_wal,/);
   });
 
+  test("is named with the restore of its volume if its service has no stack", () => {
+    const cluster = shop().backUp();
+    change(cluster, "service", "shop_db", { stack: undefined });
+    expect(rebuiltAfterLiveBackups(cluster).rebuild.notes.join()).toContain("`davit volume restore shop_db --snapshot");
+  });
+
   test("returns from the live backup if it has no other", () => {
     const cluster = rebuiltAfterLiveBackups(shop());
     expect(cluster.item("shop_db").snapshot).toBe(snapshotOf(cluster, "shop_db"));
