@@ -128,7 +128,7 @@ export const PARTS: readonly Part[] = [
     "test/lab/cluster/packages.*",
     "test/lab/cluster/packages-download.*",
     "test/lab/monitoring/usage.*",
-    "test/lab/services/compose-export.*",
+    "test/lab/services/{compose-export,export-moment}.*",
     "test/lab/network/{network-kernel,network-mesh,network-peers,network-sites,network-sleep,pebble}.*",
     "test/lab/network/outside-names.*",
     "test/lab/nodes/{edge-ipv6,retire-host,runaway-disk,site-outage,small-host,ssh-links}.*",

@@ -206,8 +206,8 @@ function streamMethods(transport: Transport) {
     exportVolume: (ref, query) => streamArchive(transport, ref, pathOf("/v1/volumes/{ref}/data", { ref, ...query })),
     exportStackImage: (name, reference) =>
       streamArchive(transport, reference, pathOf("/v1/stacks/{name}/export/image", { name, reference })),
-    exportStackData: (name, query) =>
-      streamArchive(transport, query.data, pathOf("/v1/stacks/{name}/export/data", { name, ...query })),
+    exportStackData: (name, attempt) =>
+      streamArchive(transport, name, pathOf("/v1/stacks/{name}/export/data", { name, attempt })),
     importVolume: (ref, query, archive) => {
       const path = pathOf("/v1/volumes/{ref}/data", { ref, ...query });
       return transport.json({ method: "PUT", path, archive }) as Promise<VolumeView>;

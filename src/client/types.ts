@@ -61,9 +61,10 @@ export interface DavitClient extends CallRoute {
   removeStandby(ref: string, onProgress: (progress: JoinProgress) => void): Promise<NodeView>;
   /** Streams the data of a volume as a tar archive. Throws if the archive is truncated. */
   exportVolume(ref: string, query: { readonly node?: string }): AsyncIterable<Uint8Array>;
-  /** Like `exportVolume`, for a stored image or an item of data that the export of a stack lists. */
+  /** Like `exportVolume`, for a stored image that the export of a stack lists. */
   exportStackImage(name: string, reference: string): AsyncIterable<Uint8Array>;
-  exportStackData(name: string, query: { readonly data: string; readonly node: string }): AsyncIterable<Uint8Array>;
+  /** All data of the stack. docs/export.md describes the entries of this archive. */
+  exportStackData(name: string, attempt: number): AsyncIterable<Uint8Array>;
   /**
    * Resolves when the whole archive is uploaded. The volume's `transfer` field stays set until the data is in place.
    */

@@ -8,6 +8,7 @@ import type { Store } from "#ports/store.ts";
 import type { AgentCalls } from "./agent-client/agent-calls.ts";
 import type { ContextSources } from "./base/command-context.ts";
 import type { CommitQueue } from "./base/commit-queue.ts";
+import type { ClusterBackupClient } from "./cluster-backups/client.ts";
 import type { Coordinator } from "./control/coordinator.ts";
 import type { AuditLogController } from "./monitoring/audit-log-controller.ts";
 import type { AgentUpgrades } from "./nodes/agent-upgrades.ts";
@@ -51,6 +52,7 @@ export type BackendInput = ContextSources & {
     | "importArchive"
     | "discardStaging"
   >;
+  readonly clusterBackupClient: Pick<ClusterBackupClient, "openMoment">;
   readonly volumeStore: Pick<VolumeStoreClient, "list" | "checkFiles" | "inspectPlaces">;
   readonly transfers: Pick<VolumeTransferController, "checkMove">;
   readonly databases: Pick<DatabaseController, "known" | "refresh">;

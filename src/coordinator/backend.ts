@@ -18,6 +18,7 @@ import type { World } from "#core/model/world.ts";
 import type { ExecQuery, LogQuery } from "#core/protocol/agent-api.ts";
 import type { BackendInput } from "./backend-input.ts";
 import { commandContextFactory } from "./base/command-context.ts";
+import { readStack } from "./cluster-backups/read-stack.ts";
 import { checkLogin } from "./images/login-check-controller.ts";
 import { startLineMatcher } from "./monitoring/line-matcher.ts";
 import { verifyHostKey, nodeOf } from "./nodes/node-access.ts";
@@ -188,8 +189,13 @@ function volumeCalls(input: BackendInput) {
       const request = { volume: volume.name, known: knownFilesOf(input.queue.state, volume) };
       return (await input.volumeStore.checkFiles(nodeOf(input, id), request)).content === "written";
     },
-    readVolume: (id, { name, backup }) => input.volumes.exportArchive(nodeOf(input, id), name, backup?.pause !== false),
-    readStackData: (id, { source, mayPause }) => input.volumes.exportArchive(nodeOf(input, id), source, mayPause),
+    readVolume: (id, { name, backup }) =>
+      input.volumes.exportArchive(nodeOf(input, id), { volume: name, mayPause: backup?.pause !== false }),
+    readStackData: (all, attempt, signal) => {
+      const placed = all.map((data) => ({ ...data, holder: nodeOf(input, data.nodeId) }));
+      const { newId } = commandContextFactory(input)();
+      return readStack({ ...input, newId }, placed, attempt, signal);
+    },
     // An upload has no record, so nothing else tells the cleanup of data that the node could not delete at once.
     receiveVolume: (id, ...upload) =>
       input.volumes.importArchive(nodeOf(input, id), ...upload).catch((error: unknown) => {

@@ -26,6 +26,6 @@ export async function addExportableStack({ client, backend }: Serving): Promise<
   return {
     "/v1/stacks/{name}/export": "/v1/stacks/kept/export",
     "/v1/stacks/{name}/export/image": `/v1/stacks/kept/export/image?reference=${reference}`,
-    "/v1/stacks/{name}/export/data": "/v1/stacks/kept/export/data?data=kept_data&node=n1",
+    "/v1/stacks/{name}/export/data": "/v1/stacks/kept/export/data",
   };
 }

@@ -35,6 +35,7 @@ import type { PlaceFacts } from "#core/model/volumes/known-folder.ts";
 import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 import { applyChanges, type State, type World } from "#core/model/world.ts";
 import type { InspectImageResponse } from "#core/protocol/image-calls.ts";
+import type { MomentFailure, MomentRequest } from "#core/protocol/moment-calls.ts";
 import type { TaskStreamRequest } from "#core/protocol/task-streams.ts";
 import type { ListedFile } from "#core/volumes/folder-changes.ts";
 import { BlobStore } from "#images/blob-store.ts";
@@ -127,6 +128,8 @@ class FakeCluster {
   readFailure: DavitError | undefined;
   /** Why the archive of a volume does not show one moment. */
   liveReason: string | undefined;
+  /** Why a node cannot hold a moment. */
+  momentFailureOf: (request: MomentRequest) => MomentFailure | undefined = () => undefined;
   /** Throws to simulate that the nodes reject a volume move. */
   refuseMove: (targetNode: string, volumeIds?: readonly string[]) => void | Promise<void> = () => undefined;
   /** The backups of a volume. */
@@ -260,6 +263,7 @@ class FakeCluster {
     | "backups"
     | "stagingCleanup"
     | "cleanupMessageOf"
+    | "clusterBackupClient"
     | "addressAdviceFor"
     | "links"
     | "shell"
@@ -363,7 +367,7 @@ class FakeCluster {
         findContinued: async (_oldNode, _currentNode, names) =>
           names.filter((name) => !this.changedOldCopies.includes(name)),
         sizes: async (node, names) => new Map(names.map((name) => [name, this.sizeOf(node.name, name)])),
-        exportArchive: async function* (this: void, node, name) {
+        exportArchive: async function* (this: void, node, { volume: name }) {
           yield archives.get(`${node.name}/${name}`) ?? new Uint8Array(1_024);
           const failure = readFailure();
           if (failure !== undefined) throw failure;
@@ -374,6 +378,13 @@ class FakeCluster {
           return { replacedFiles: 50, isPreviousDataDeleted: false };
         },
         discardStaging: async (node, { name }) => void archives.delete(`${node.name}/${name}`),
+      },
+      clusterBackupClient: {
+        openMoment: (_node, request) => ({
+          next: async () => ({ startedAtMs: 0, ...(this.momentFailureOf(request) ?? { kind: "held", id: "moment" }) }),
+          proceed: () => undefined,
+          close: async () => undefined,
+        }),
       },
       transfers: {
         checkMove: async ({ to, volumeIds }) => this.refuseMove(this.model.state.node.get(to)?.name ?? "", volumeIds),

@@ -119,6 +119,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     calls: nowhere,
     volumes: nowhere,
     volumeStore: nowhere,
+    clusterBackupClient: nowhere,
     transfers: nowhere,
     backups: nowhere,
     clusterBackups: {

@@ -17,7 +17,7 @@ import type { NodeId, TaskId, TokenId, VolumeId } from "#core/base/ids.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import type { IncomingSecret } from "#core/commands/checks/check-secrets.ts";
 import type { ValidatedCertificate } from "#core/commands/network/certificates.ts";
-import type { StackData, StackExport } from "#core/commands/stacks/describe-export.ts";
+import type { DataPart, ReadableData, StackExport } from "#core/commands/stacks/describe-export.ts";
 import type { CommonData } from "#core/facts/volumes/shared-data.ts";
 import type { CoordinatorPause } from "#core/lease/acceptance.ts";
 import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
@@ -242,8 +242,11 @@ export interface Backend {
   readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, string | void>;
   /** Decrypts the Compose files that a stack was deployed from, and lists what else an export of it needs. */
   exportStack(stack: string): StackExport;
-  /** Like `readVolume`, for any data that `exportStack` has listed. */
-  readStackData(id: NodeId, data: StackData): AsyncGenerator<Uint8Array, string | void>;
+  /**
+   * Reads data that `exportStack` has listed, one archive after the other. Throws a `NoMomentError` unless all show one
+   * moment. Each further `attempt` copies more files in advance.
+   */
+  readStackData(all: readonly ReadableData[], attempt: number, signal: AbortSignal): AsyncIterable<DataPart>;
   /** With `paths`, only these have a hash, and only their directories are listed. */
   listFiles(id: NodeId, volume: Volume, paths?: readonly string[]): Promise<readonly ListedFile[]>;
   /** Asks a node whether a task has written to the files that were sent for a volume. */

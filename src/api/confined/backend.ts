@@ -166,9 +166,9 @@ function confinedActions(backend: Backend, confinement: Confinement) {
       audited(() => checkStackAccess(confinement, backend.world().state, stack));
       return backend.exportStack(stack);
     },
-    readStackData: (id, data) => {
-      if (data.volume !== undefined) volume(data.volume);
-      return backend.readStackData(id, data);
+    readStackData: (all, ...rest) => {
+      for (const data of all) if (data.volume !== undefined) volume(data.volume);
+      return backend.readStackData(all, ...rest);
     },
     receiveVolume: async (id, record, ...rest) => await backend.receiveVolume(id, volume(record), ...rest),
     readSnapshotFiles: (record, ...rest) => backend.readSnapshotFiles(volume(record, checkBackupAccess), ...rest),

@@ -276,3 +276,8 @@ export type DangerKind =
 
 /** The limit for the Compose file that a deployment keeps. The largest published files are under 100 KB. */
 export const MAX_COMPOSE_FILE_BYTES = 1024 * 1024;
+
+/** The names of entries in the response with a stack's data. */
+export const DATA_ENTRIES = { list: "data.json", end: "end", waiting: "waiting", failure: "failure.json" } as const;
+/** How often an export tries to read a stack's data at one moment. Each attempt may pause its services. */
+export const MAX_EXPORT_ATTEMPTS = 3;

@@ -1,6 +1,7 @@
 // Defines the API schemas and endpoints that return a deployed stack as a Compose project, with its images and data.
 
 import { z } from "@hono/zod-openapi";
+import { MAX_EXPORT_ATTEMPTS } from "../base/constants.ts";
 import { endpoint } from "../base/endpoint.ts";
 import type { Infer } from "../base/infer.ts";
 import { integer, optional, text } from "../base/response-fields.ts";
@@ -60,6 +61,8 @@ export type StackExportView = Infer<typeof stackExportSchema>;
 export type ExportedService = StackExportView["services"][number];
 export type MountedFiles = StackExportView["mountedFiles"][number];
 export type ExportedData = StackExportView["data"][number];
+/** After `changed`, another attempt may succeed. `impossible` needs a stopped stack. */
+export type ExportFailure = { readonly kind: "changed" | "impossible" | "unreadable"; readonly reason: string };
 
 const params = z.object({ name: z.string().min(1).max(255) });
 const archive = z.string().openapi({ format: "binary" });
@@ -83,9 +86,14 @@ export const exportStackImage = endpoint("GET /v1/stacks/{name}/export/image", {
 });
 
 export const exportStackData = endpoint("GET /v1/stacks/{name}/export/data", {
-  summary: "One item of the stack's data as a tar archive. Unless it is crash-consistent, it breaks off before its end",
+  summary:
+    "All data of the stack as it was at one moment, as a tar archive with the parts of one archive for each item",
   access: "deploy",
-  query: z.strictObject({ data: queryText, node: queryText }),
+  query: z.strictObject({
+    attempt: z.exactOptional(
+      z.coerce.number().pipe(z.int().min(1).max(MAX_EXPORT_ATTEMPTS)).openapi({ type: "integer" }),
+    ),
+  }),
   answer: archive,
   sends: "tar",
   params,

@@ -15,14 +15,14 @@ export function holdOnNodes(
   places: ReadonlyMap<string, MomentPlace>,
   { newId, signal }: { readonly newId: () => string; readonly signal: AbortSignal },
 ): HoldMoment {
-  return async ({ volumes, earlier }, use) => {
+  return async ({ volumes, ...request }, use) => {
     const sharedId = newId();
     const byNode = Map.groupBy(
       volumes.flatMap((key) => places.get(key) ?? []),
       ({ holder }) => holder,
     );
     const sessions = [...byNode].map(([node, held]) =>
-      client.openMoment(node, { volumes: held.map(({ source }) => source), earlier, sharedId }, signal),
+      client.openMoment(node, { ...request, volumes: held.map(({ source }) => source), sharedId }, signal),
     );
     try {
       return await use(await passSteps(sessions));

@@ -27,7 +27,7 @@ export const FIRST_PROTOCOL = {
   imageCopies: 12,
   /** Agents check one part of a repository. */
   partialChecks: 12,
-  /** The coordinator keeps the Compose file of a deployment, and agents export a host's folder like a volume. */
+  /** The coordinator keeps the Compose file of a deployment, and agents export a moment that they hold. */
   stackExports: 12,
 } as const;
 

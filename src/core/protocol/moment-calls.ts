@@ -17,6 +17,10 @@ export type MomentRequest = {
    * and goes on when it gets a byte of input.
    */
   readonly sharedId?: string;
+  /** Set for an export, which cannot read a file twice. Recent writes then count as `earlier` attempts. Starts at 1. */
+  readonly exportAttempt?: number;
+  /** If false, nothing is paused or copied, so the moment lasts only until a file changes. */
+  readonly mayPause?: boolean;
 };
 
 /** A node pauses when all are `ready`, and resumes when all have `paused`. So at one moment no program runs. */
@@ -33,6 +37,6 @@ export type MomentOutcome = ({ readonly kind: "held"; readonly id: string } | Mo
 };
 
 export type MomentOperations = {
-  /** Outputs a `MomentOutcome` as JSON. Backups can then read the moment by its ID, until the input ends. */
+  /** Outputs a `MomentOutcome` as JSON. Backups and exports can then read the moment by its ID, until the input ends. */
   holdMoment: { request: MomentRequest; result: null };
 };

@@ -115,7 +115,8 @@ export type TransferOperations = {
   resumeUsers: { request: PausedContainers & { readonly volumes: readonly string[] }; result: null };
   /** Outputs the files of a volume, or of a folder on the host, as a tar archive. */
   exportArchive: {
-    request: { readonly volume: string; readonly mayPause?: boolean };
+    /** With `momentId`, reads a moment that the agent holds. With `mayPause`, it makes its own. */
+    request: { readonly volume: string; readonly mayPause?: boolean; readonly momentId?: string | undefined };
     /** `liveReason` says why the archive does not show one moment. Null if the agent has not tried. */
     result: { readonly liveReason?: string | undefined } | null;
   };

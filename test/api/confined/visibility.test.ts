@@ -56,7 +56,6 @@ describe("what a confined token sees", () => {
     };
     const exportQueries: Record<string, string> = {
       "/v1/stacks/{name}/export/image": "?reference=x",
-      "/v1/stacks/{name}/export/data": "?data=shop_data&node=n1",
     };
     const revision = backend.revision();
     for (const { route, method, path, body } of ENDPOINTS.values()) {

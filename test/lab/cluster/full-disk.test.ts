@@ -10,11 +10,11 @@ import { runOrThrow, runCommand } from "../harness/run-command.ts";
 
 const RESERVE_PARTS = 64;
 
-function stackOf(name: string): string {
-  return JSON.stringify({ name, services: { web: { image: "web:v1", deploy: { replicas: 20 } } } });
+function stackOf(name: string, others: object): string {
+  return JSON.stringify({ name, services: { web: { image: "web:v1", deploy: { replicas: 20 } }, ...others } });
 }
 
-test("on a full disk the owner revokes a token and removes a stack, also after the coordinator was killed", async () => {
+test("on a full disk the owner revokes a token and removes a service and a stack, also after the coordinator was killed", async () => {
   const disk = mkdtempSync(join(tmpdir(), "davit-full-"));
   await runOrThrow(["mount", "-t", "tmpfs", "-o", "size=256m", "davit-full", disk]);
   const coordinator = new CoordinatorProcess(join(disk, "data"));
@@ -42,19 +42,24 @@ test("on a full disk the owner revokes a token and removes a stack, also after t
       }
       return false;
     });
-  const deploy = (name: string) => coordinator.cli(["deploy", "-f", "-", "--detach"], { stdin: stackOf(name) });
+  const deploy = (name: string, others = {}) =>
+    coordinator.cli(["deploy", "-f", "-", "--detach", "--yes"], { stdin: stackOf(name, others) });
   const reserveParts = (): number =>
     readdirSync(coordinator.dataDir, { recursive: true }).filter((path) => String(path).startsWith("reserve/")).length;
   const untilReserved = () => waitUntil("the reserve is complete", 60_000, () => reserveParts() === RESERVE_PARTS);
   await coordinator.start();
   for (const name of ["first", "second"]) await coordinator.must(["token", "create", name]);
-  expect((await deploy("shop")).exitCode).toBe(0);
+  expect((await deploy("shop", { cache: { image: "cache:v1" } })).exitCode).toBe(0);
   await untilReserved();
 
   await fillDisk();
   await useUpLog();
   expect((await deploy("blog")).stderr).toContain("the disk is full");
   await coordinator.must(["token", "revoke", "first"]);
+  await fillDisk();
+  await useUpLog();
+  expect(await deploy("shop")).toMatchObject({ exitCode: 0, stderr: expect.stringContaining("has not kept") });
+  expect(await coordinator.text("/v1/services")).not.toContain("shop_cache");
   await fillDisk();
   await useUpLog();
   await coordinator.must(["stack", "rm", "shop"]);

@@ -4,16 +4,13 @@ import { isAllowed } from "#auth/roles.ts";
 import { MAX_COMPOSE_FILE_BYTES } from "#contract/base/constants.ts";
 import type { ComposeFile } from "#contract/services/service-spec.ts";
 import type * as contract from "#contract/services/stack-export.ts";
-import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { jsonBytes } from "#core/base/sizes.ts";
-import { eventOf, outcomeOf } from "#core/commands/base/command.ts";
-import type { StackData, StackExport } from "#core/commands/stacks/describe-export.ts";
+import type { ReadableData, StackData, StackExport } from "#core/commands/stacks/describe-export.ts";
 import { checkNodeCanCopy } from "#core/commands/volumes/volume-transfers.ts";
 import type { SecretValue } from "#core/model/access/secret.ts";
 import { nodeSupports } from "#core/model/features.ts";
-import type { Node } from "#core/model/records.ts";
 import { shortReference } from "#core/model/services/image.ts";
-import { withholdEndUntilSuccess } from "#core/volumes/tar-validation.ts";
 import { hasAllBlobs } from "#images/config.ts";
 import { writeArchive } from "#images/write-archive.ts";
 import type { Backend } from "../../backend/backend.ts";
@@ -21,6 +18,7 @@ import { ARCHIVE_HEADERS, archiveResponse } from "../../server/archive-response.
 import { type Handlers, requireStackAccess, writeAuditEntry } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
 import type { ApiDependencies } from "../../server/dependencies.ts";
+import { stackDataStream } from "./stack-data-stream.ts";
 
 export function encryptComposeFile(backend: Backend, stack: string, file: ComposeFile): SecretValue {
   if (jsonBytes(file) > MAX_COMPOSE_FILE_BYTES)
@@ -34,13 +32,12 @@ export function encryptComposeFile(backend: Backend, stack: string, file: Compos
 }
 
 export function stackExportHandlers(deps: ApiDependencies): Handlers<typeof contract> {
-  const { backend, nodeStreamLimits } = deps;
+  const { backend } = deps;
   return {
     "GET /v1/stacks/{name}/export": async ({ params: { name }, actor }) => {
       const { images: _images, data, ...project } = readExport(deps, actor, name);
       await writeAuditEntry(deps, actor, "stack.export", name, "its Compose project");
-      const views = data.map(({ source: _source, nodeId: _id, volume: _volume, mayPause: _mayPause, ...view }) => view);
-      return { ...project, data: views };
+      return { ...project, data: data.map(viewOf) };
     },
     "GET /v1/stacks/{name}/export/image": async ({ params: { name }, query: { reference }, actor, c }) => {
       const image = readExport(deps, actor, name).images.find((one) => one.reference === reference);
@@ -53,18 +50,44 @@ export function stackExportHandlers(deps: ApiDependencies): Handlers<typeof cont
       return await archiveResponse(deps, actor, writeArchive(reference, image, backend.blobs, 0));
     },
     "GET /v1/stacks/{name}/export/data": async ({ params: { name }, query, actor, c }) => {
-      const data = readExport(deps, actor, name).data.find((one) => one.name === query.data && one.node === query.node);
-      if (data === undefined)
-        throw new DavitError("not_found", `${name} has no data '${query.data}' on ${query.node}`, {
-          hint: "if the stack has just changed, export it again",
-        });
-      const node = await requireReadable(backend, data);
+      const all = await Promise.all(readExport(deps, actor, name).data.map((data) => checkReadable(backend, data)));
+      const readable = all.filter((data): data is ReadableData => data.leftOutBecause === undefined);
+      const ended = new AbortController();
+      const parts = backend.readStackData(
+        readable,
+        query.attempt ?? 1,
+        AbortSignal.any([ended.signal, c.req.raw.signal]),
+      );
       if (c.req.method === "HEAD") return new Response(null, { headers: ARCHIVE_HEADERS });
-      await writeAuditEntry(deps, actor, "stack.export", name, `${data.name} from ${node.name}`);
-      const chunks = withholdEndUntilSuccess(readAtOneMoment(backend, name, node, data));
-      return await archiveResponse(deps, actor, chunks, nodeStreamLimits.acquire(actor, node));
+      const names = readable.map((data) => `${data.name} from ${data.node}`);
+      await writeAuditEntry(deps, actor, "stack.export", name, names.join(", ") || "no data");
+      const chunks = stackDataStream(deps.options.clock, all.map(viewOf), parts, () => ended.abort());
+      return await archiveResponse(deps, actor, chunks, acquireNodeStreams(deps, actor, readable));
     },
   };
+}
+
+function viewOf({
+  source: _source,
+  nodeId: _id,
+  volume: _volume,
+  mayPause: _mayPause,
+  ...view
+}: StackData): contract.ExportedData {
+  return view;
+}
+
+/** Returns the function that releases them. */
+function acquireNodeStreams(
+  { nodeStreamLimits }: ApiDependencies,
+  actor: Actor,
+  all: readonly ReadableData[],
+): () => void {
+  using acquired = new DisposableStack();
+  for (const [id, name] of new Map(all.map(({ nodeId, node }) => [nodeId, node])))
+    acquired.defer(nodeStreamLimits.acquire(actor, { id, name }));
+  const kept = acquired.move();
+  return () => kept.dispose();
 }
 
 /** A task can replace a host's folder by a link to any other, and the agent reads as root. */
@@ -78,41 +101,20 @@ function readExport(deps: ApiDependencies, actor: Actor, stack: string): StackEx
   return { ...exported, data };
 }
 
-/** Throws `not_supported` for data that no later attempt would get. */
-async function requireReadable(backend: Backend, data: StackData): Promise<Node> {
-  if (data.leftOutBecause !== undefined) throw new DavitError("not_supported", data.leftOutBecause);
+/** Leaves out data that no later attempt would get, and throws if a node cannot deliver now. */
+async function checkReadable(backend: Backend, data: StackData): Promise<StackData> {
+  if (data.leftOutBecause !== undefined) return data;
   const world = backend.world();
   const node = world.state.node.get(data.nodeId ?? "");
   const prefix = `cannot export ${data.name}`;
   if (node === undefined)
     throw new DavitError("conflict", `${prefix}: its node was removed`, { hint: "see `davit status`" });
   checkNodeCanCopy(world, node, prefix);
-  if (data.kind !== "host_folder") return node;
   if (!nodeSupports(world.state, node.id, "stackExports"))
     throw new DavitError("conflict", `${prefix}: the agent of ${node.name} is too old`, {
       hint: "run `davit upgrade`",
     });
-  if ((await backend.findData(node.id, [data.source])).get(data.source)?.directory === undefined)
-    throw new DavitError("not_supported", "it is not a folder");
-  return node;
-}
-
-/** A response that has started cannot carry an error, so the reason for its end is recorded as an event. */
-async function* readAtOneMoment(
-  backend: Backend,
-  stack: string,
-  node: Node,
-  data: StackData,
-): AsyncGenerator<Uint8Array, void> {
-  try {
-    const liveReason = yield* backend.readStackData(node.id, data);
-    if (liveReason !== undefined)
-      throw new DavitError("conflict", `the archive would not be crash-consistent, because ${liveReason}`);
-  } catch (error) {
-    if (error instanceof DavitError && error.code === "forbidden") throw error;
-    const message = `cannot export ${data.name}: ${reasonOf(error)}`;
-    const event = eventOf("stack.export_failed", { id: stack, name: stack }, message);
-    await backend.mutate(() => outcomeOf(undefined, [], [event])).catch(() => undefined);
-    throw error;
-  }
+  if (data.kind !== "host_folder") return data;
+  const isFolder = (await backend.findData(node.id, [data.source])).get(data.source)?.directory !== undefined;
+  return isFolder ? data : { ...data, leftOutBecause: "it is not a folder" };
 }

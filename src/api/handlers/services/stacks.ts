@@ -4,10 +4,10 @@
 import type { ServiceView } from "#contract/services/services.ts";
 import type { DeployView, StackView } from "#contract/services/stacks.ts";
 import type * as contract from "#contract/services/stacks.ts";
-import { DavitError } from "#core/base/errors.ts";
+import { DavitError, DiskFullError } from "#core/base/errors.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import type { IfMatch } from "#core/commands/base/change-set.ts";
-import { unchanged } from "#core/commands/base/command.ts";
+import { type Command, unchanged } from "#core/commands/base/command.ts";
 import { ifStackUnchanged, stackIndex } from "#core/commands/base/if-match.ts";
 import { deployPartOfStack, deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { type Lifetime, previewExpiries, withLifetime } from "#core/commands/stacks/previews.ts";
@@ -15,8 +15,10 @@ import { hasAssets } from "#core/commands/stacks/previous-files.ts";
 import { recordedProjectOf, withProject } from "#core/commands/stacks/record-project.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
 import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
+import type { SecretValue } from "#core/model/access/secret.ts";
 import type { RolloutState } from "#core/model/services/rollout.ts";
 import { hasAllBlobs } from "#images/config.ts";
+import type { MutationResult } from "../../backend/backend.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
 import { planOf } from "../../server/dangers.ts";
@@ -113,7 +115,7 @@ function deployHandler(
         spec,
         lifetimeOf(query.expiresIn),
         withProject(body, query.partial === true, (state, context) =>
-          deploy(state, { ...context, source, composeFile, incompleteImages, isDryRun }),
+          deploy(state, { ...context, source, incompleteImages, isDryRun }),
         ),
       ),
     );
@@ -127,7 +129,11 @@ function deployHandler(
     const command = await withSharedDatabases(backend, await withImagePaths(backend, placed), query, names);
     const warnings = [...imageWarnings, ...dataWarnings];
     if (isDryRun) {
-      const { index: _indexAfterDeploy, expiresAtMs, ...planned } = planOf(backend, command);
+      const {
+        index: _indexAfterDeploy,
+        expiresAtMs,
+        ...planned
+      } = planOf(backend, withComposeFile(command, composeFile));
       return {
         ...planned,
         warnings: [...planned.warnings, ...warnings],
@@ -137,10 +143,33 @@ function deployHandler(
         dryRun: true,
       };
     }
-    const { result, revision } = await mutate(deps, actor, "stack.deploy", command, name);
+    const { result, revision } = await commitDeployment(deps, actor, name, command, composeFile);
     const { expiresAtMs, ...deployed } = { ...result, warnings: [...result.warnings, ...warnings] };
     return { ...deployed, ...expiryField(expiresAtMs), revision, dryRun: false };
   };
+}
+
+function withComposeFile<Result>(command: Command<Result>, composeFile: SecretValue | undefined): Command<Result> {
+  return (state, context) => command(state, { ...context, composeFile });
+}
+
+/** On a full disk, an owner frees space by a deployment that only removes. Its file cannot use the disk's reserve. */
+async function commitDeployment<Result extends { readonly warnings: readonly string[] }>(
+  deps: ApiDependencies,
+  actor: Actor,
+  stack: string,
+  command: Command<Result>,
+  composeFile: SecretValue | undefined,
+): Promise<Pick<MutationResult<Result>, "result" | "revision">> {
+  try {
+    return await mutate(deps, actor, "stack.deploy", withComposeFile(command, composeFile), stack);
+  } catch (error) {
+    if (!(error instanceof DiskFullError) || composeFile === undefined) throw error;
+    const { result, revision } = await mutate(deps, actor, "stack.deploy", command, stack);
+    const warning =
+      "the coordinator's disk is full, so the cluster has not kept this Compose file for an export. When there is space, run `davit deploy` again";
+    return { result: { ...result, warnings: [...result.warnings, warning] }, revision };
+  }
 }
 
 async function findIncompleteImages({ backend }: ApiDependencies, stack: string): Promise<readonly string[]> {

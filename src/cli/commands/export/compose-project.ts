@@ -53,9 +53,9 @@ async function writeProject(
   withData: boolean,
 ): Promise<readonly string[]> {
   const { stack, folder, projectFolder } = destination;
-  const onStart = (name: string): void => printInfo(context, sanitize(`reading ${name}`));
-  const images = withData ? await saveImages(destination, view.services, onStart) : [];
-  const { saved, warnings: lacking } = await saveData(destination, withData ? view.data : [], onStart);
+  const report = (line: string): void => printInfo(context, sanitize(line));
+  const images = withData ? await saveImages(destination, view.services, report) : [];
+  const { saved, warnings: lacking } = withData ? await saveData(destination, report) : { saved: [], warnings: [] };
   // The archive has these files as tasks have left them, and without those that tasks have deleted.
   const mountedFiles = view.mountedFiles.filter(({ name }) => !saved.some((one) => one.folder === name));
   const warnings = new Set([...file.warnings, ...lacking, ...dataWarnings(saved)]);

@@ -92,23 +92,11 @@ function folderLine(data: SavedData, { projectFolder, paths, file, data: all = [
 }
 
 export function dataWarnings(data: readonly SavedData[]): readonly string[] {
-  const byService = Map.groupBy(
-    data.flatMap(({ name, mounts }) => mounts.map(({ service }) => ({ service, name }))),
-    ({ service }) => service,
-  );
-  return [
-    ...data
-      .filter((one) => !isLoadable(one, data))
-      .map(
-        ({ name, node, archive }) => `load.sh leaves out ${archive}: ${name} on ${node} is one of several for its path`,
-      ),
-    ...[...byService]
-      .filter(([, all]) => all.length > 1)
-      .map(
-        ([service, all]) =>
-          `${all.map(({ name }) => name).join(" and ")} of ${service} were read one after the other. If they must match, export a stopped stack`,
-      ),
-  ];
+  return data
+    .filter((one) => !isLoadable(one, data))
+    .map(
+      ({ name, node, archive }) => `load.sh leaves out ${archive}: ${name} on ${node} is one of several for its path`,
+    );
 }
 
 export function renderReadme(written: WrittenExport, warnings: readonly string[]): string {
@@ -121,7 +109,7 @@ export function renderReadme(written: WrittenExport, warnings: readonly string[]
     `${posix.join(projectFolder, "compose.yaml")} is the Compose file that this stack was deployed from. The export has no sources for \`build\`.`,
     data === undefined
       ? "It has no data and no built images."
-      : "Each archive of data shows one moment, as after a power failure. It may contain passwords.",
+      : "All its data shows one moment, as after a power failure. It may contain passwords.",
     ...section(
       "What you must supply",
       file.needs.map((need) => `- ${need}`),

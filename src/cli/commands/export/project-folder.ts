@@ -74,6 +74,10 @@ export class ProjectFolder {
     }
   }
 
+  remove(place: string): Promise<void> {
+    return this.#onDisk(() => rm(join(this.#path, place), { force: true }));
+  }
+
   async #addDirectory(place: string): Promise<boolean> {
     let path = this.#path;
     for (const name of place.split("/")) {

@@ -20,7 +20,11 @@ export type VolumeClient = {
   /** Returns the given old copies that have not changed, and whose files the current data still mostly has. */
   readonly findContinued: (oldNode: Node, currentNode: Node, names: readonly string[]) => Promise<readonly string[]>;
   /** Streams the data of a volume or a host's folder as a tar archive. Returns why that may not show one moment. */
-  readonly exportArchive: (node: Node, source: string, mayPause: boolean) => AsyncGenerator<Uint8Array, string | void>;
+  readonly exportArchive: (
+    node: Node,
+    request: VolumeRequest<"exportArchive">,
+    signal?: AbortSignal,
+  ) => AsyncGenerator<Uint8Array, string | void>;
   readonly listFiles: (node: Node, volume: string, paths?: readonly string[]) => Promise<readonly ListedFile[]>;
   /**
    * Unpacks an archive into a temporary staging volume, which is deleted on failure. Resolves once all data is on disk.
@@ -124,12 +128,12 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
 async function* exportArchive(
   { operations }: CopyTransports,
   node: Node,
-  source: string,
-  mayPause: boolean,
+  request: VolumeRequest<"exportArchive">,
+  signal?: AbortSignal,
 ): AsyncGenerator<Uint8Array, string | void> {
   let liveReason: string | undefined = "the volume has pause: false";
   async function* read(): AsyncGenerator<Uint8Array, void> {
-    const result = yield* operations.stream(node, "exportArchive", { volume: source, mayPause });
+    const result = yield* operations.stream(node, "exportArchive", request, { signal });
     if (result !== null) ({ liveReason } = result);
   }
   yield* withholdEndUntilSuccess(read());

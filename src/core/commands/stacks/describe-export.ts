@@ -11,7 +11,6 @@ import type { NodeId } from "../../base/ids.ts";
 import { optionalField } from "../../base/optional-field.ts";
 import { servicesOfStack } from "../../facts/cluster/deployments.ts";
 import { currentVersion, specOf } from "../../facts/services/current-version.ts";
-import { isDesiredOrNotTerminated } from "../../facts/services/tasks.ts";
 import { currentHistoryOf } from "../../facts/stacks/deployment-history.ts";
 import { chooseOrigins } from "../../facts/stacks/service-origins.ts";
 import { isWithin } from "../../facts/volumes/host-folders.ts";
@@ -35,9 +34,23 @@ export type StackData = ExportedData & {
   readonly source: string;
   readonly nodeId: NodeId | undefined;
   readonly volume: Volume | undefined;
-  /** False if the volume has `pause: false` and a task may write to it. */
   readonly mayPause: boolean;
 };
+
+export type ReadableData = StackData & { readonly nodeId: NodeId };
+
+/** A part of the archive of the data at `index`. The last one has no bytes, and comes only if the archive is right. */
+export type DataPart = { readonly index: number; readonly bytes: Uint8Array | undefined };
+
+/** The data of a stack cannot be read as it was at one moment. */
+export class NoMomentError extends DavitError {
+  readonly mayPassLater: boolean;
+
+  constructor(reason: string, mayPassLater: boolean) {
+    super("conflict", reason);
+    this.mayPassLater = mayPassLater;
+  }
+}
 
 export type StackExport = Omit<StackExportView, "data"> & {
   readonly data: readonly StackData[];
@@ -169,7 +182,7 @@ function stackDataOf(state: State, stack: string): readonly StackData[] {
         source,
         nodeId,
         volume,
-        mayPause: volume?.backup?.pause !== false || !data.services.some((one) => hasTasks(state, one)),
+        mayPause: volume?.backup?.pause !== false,
       };
     });
 }
@@ -185,10 +198,6 @@ function unreportedVolumes(state: State, found: readonly ClusterData[]): readonl
       const { name, stack = name } = volume;
       return { kind: "volume", name, source: name, node: "", stack, volume, services: servicesMounting(state, volume) };
     });
-}
-
-function hasTasks(state: State, { id }: Service): boolean {
-  return state.task.values().some((task) => task.serviceId === id && isDesiredOrNotTerminated(state, task));
 }
 
 function leftOutReasonOf({ leftOut, nodeId, services, volume }: ClusterData, stack: string): string | undefined {

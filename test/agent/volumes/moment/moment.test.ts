@@ -221,7 +221,7 @@ test("a moment cannot be read after the coordinator has released it", async () =
 
 test("an export says whether it is crash-consistent", async () => {
   const client = createVolumeClient(localTransports(host) as VolumeClientInput);
-  const exportData = (mayPause = true) => client.exportArchive(host.node, "data", mayPause);
+  const exportData = (mayPause = true) => client.exportArchive(host.node, { volume: "data", mayPause });
   write("head -c 30M /dev/urandom > film");
   expect(await runToCompletion(exportData())).toBeUndefined();
   expect(await runToCompletion(exportData(false))).toBe("the volume has pause: false");

@@ -23,7 +23,9 @@ describe("an export", () => {
   test("exporting and importing a volume preserves sparse files, extended attributes, and the numeric IDs in ACLs", async () => {
     fill();
     write("truncate -s 50M sparse");
-    const archive = Buffer.concat(await Array.fromAsync(volumes.exportArchive(from.node, VOLUME.name, true)));
+    const archive = Buffer.concat(
+      await Array.fromAsync(volumes.exportArchive(from.node, { volume: VOLUME.name, mayPause: true })),
+    );
     expect([archive.length < 1_000_000, archive.includes("user:33:r--")]).toEqual([true, true]);
     await volumes.importArchive(to.node, VOLUME, validateTarStream("import", chunksOf(archive)));
     expect([contentsOf(to, INCOMING), to.sh(`stat -c %b ${INCOMING}/sparse`)]).toEqual([contentsOf(from, DATA), "0"]);
@@ -35,7 +37,8 @@ describe("an export", () => {
     failReads("/proc/sys/vm/drop_caches");
     const chunks: Uint8Array[] = [];
     const read = async (): Promise<void> => {
-      for await (const chunk of volumes.exportArchive(from.node, VOLUME.name, true)) chunks.push(chunk);
+      for await (const chunk of volumes.exportArchive(from.node, { volume: VOLUME.name, mayPause: true }))
+        chunks.push(chunk);
     };
     await expect(read()).rejects.toThrow("a/large: Cannot open");
     const archive = Buffer.concat(chunks);

@@ -32,21 +32,59 @@ test("--data adds the archive of a volume, and the commands that load it", async
   expect(said).not.toContain("warning");
 });
 
+const STOP = "Run davit stop -p shop";
+
 test.each([
-  ["is not crash-consistent", { liveReason: "rows changed" }, "would not be crash-consistent, because rows changed"],
-  ["cannot be read", { readFailure: new DavitError("unavailable", "Read error") }, "shop_data: Read error"],
-])("an export whose data %s fails, and keeps nothing", async (_case, fault, message) => {
+  ["keeps changing", { liveReason: "rows changed" }, 3, "at one moment: shop_data: rows changed", STOP],
+  ["is too busy for a pause", { failure: { kind: "impossible", reason: "too slow" } }, 1, "moment: too slow", STOP],
+  ["cannot be read", { readFailure: new DavitError("unavailable", "EIO") }, 1, "shop_data: EIO", "See davit status"],
+] as const)("an export whose data %s fails, and keeps nothing", async (_case, fault, attempts, message, advice) => {
   const { exportTo, backend } = await shop('["data:/data"]');
+  const seen: unknown[] = [];
   Object.assign(backend, fault);
+  backend.momentFailureOf = ({ exportAttempt }) => (
+    seen.push(exportAttempt),
+    "failure" in fault ? fault.failure : undefined
+  );
   const { code, said, paths } = await exportTo(" --data");
-  expect([code === 0, paths]).toEqual([false, []]);
+  expect([code === 0, paths, seen]).toEqual([false, [], [1, 2, 3].slice(0, attempts)]);
   expect(said).toContain(message);
-  expect(said).toContain("davit stop -p shop");
+  expect(said).toContain(advice);
 });
 
-test("an export says that two volumes of a service show different moments", async () => {
-  const { exportTo } = await shop('["data:/data", "wal:/wal"]', "volumes: {data: {}, wal: {}}");
-  expect((await exportTo(" --data")).said).toContain("shop_data and shop_wal of db were read one after the other");
+test("an export begins again after a change, and keeps only the archives of its last moment", async () => {
+  const { exportTo, backend } = await shop('["data:/data", "wal:/wal"]', "volumes: {data: {}, wal: {}}");
+  const [first, last] = [await tarOf({ rows: Buffer.from("first") }), await tarOf({ rows: Buffer.from("last") })];
+  backend.momentFailureOf = ({ exportAttempt, volumes }) => {
+    expect(volumes).toEqual(["shop_data", "shop_wal"]);
+    backend.liveReason = exportAttempt === 2 ? "rows changed" : undefined;
+    for (const name of volumes) backend.archives.set(`n1/${name}`, exportAttempt === 3 ? last : first);
+    return exportAttempt === 1 ? { kind: "changed", reason: "a container has started" } : undefined;
+  };
+  const { read, said } = await exportTo(" --data");
+  for (const name of ["1-shop_data", "2-shop_wal"])
+    expect(read(`davit-export/data/${name}.tar`)).toBe(Buffer.from(last).toString());
+  expect(said.match(/starting again/g)).toHaveLength(2);
+  expect(said).not.toContain("warning");
+});
+
+test("an export asks for no pause of a volume with pause: false, and lists its files before the others pause", async () => {
+  const volumes = "volumes: {data: {}, film: {x-davit: {backup: {repository: n1:/backups, pause: false}}}}";
+  const { exportTo, backend } = await shop('["data:/data", "film:/film"]', volumes);
+  const requests: unknown[] = [];
+  backend.momentFailureOf = (request) => void requests.push([request.volumes, request.mayPause]);
+  expect((await exportTo(" --data")).code).toBe(0);
+  expect(requests).toEqual([
+    [["shop_film"], false],
+    [["shop_data"], true],
+  ]);
+});
+
+test("an agent that cannot export a held moment is not asked", async () => {
+  const { exportTo, backend } = await shop('["data:/data"]');
+  const { nodeStatus } = backend.model.state;
+  for (const [id, status] of nodeStatus) nodeStatus.set(id, { ...status, protocol: 11 });
+  expect(await exportTo(" --data")).toMatchObject({ paths: [], said: expect.stringContaining("n1 is too old") });
 });
 
 test("an export names data that it lacks: that of a file server, and of another stack", async () => {
@@ -59,8 +97,7 @@ test("an export names data that it lacks: that of a file server, and of another 
   expect(said).toContain("lacks the data of shop_nfs: a file server or a driver keeps it");
   expect(said).toContain("lacks the data of shop_data: it is also the data of another stack");
   expect(paths.join()).not.toContain(".tar");
-  const archive = client.exportStackData("blog", { data: "shop_data", node: "n1" });
-  expect((await refusal(Array.fromAsync(archive))).code).toBe("not_supported");
+  expect(Buffer.concat(await Array.fromAsync(client.exportStackData("blog", 1))).toString()).not.toContain("order");
 });
 
 test("an export names a volume that its node has not reported yet", async () => {

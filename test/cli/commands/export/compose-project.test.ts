@@ -146,10 +146,7 @@ test("viewers and the tokens of other stacks are refused, and a confined token g
       paths: [],
       said: expect.stringMatching(/permission denied|only for|stack blog/),
     });
-    for (const archive of [
-      other.exportStackImage("shop", "x"),
-      other.exportStackData("shop", { data: "x", node: "n1" }),
-    ])
+    for (const archive of [other.exportStackImage("shop", "x"), other.exportStackData("shop", 1)])
       expect((await refusal(Array.fromAsync(archive))).code).toBe("forbidden");
   }
   const confinedTo = async (stack: string) => {

@@ -2,6 +2,8 @@
 
 import { expect, test } from "vitest";
 import { parse } from "yaml";
+import { DiskFullError } from "#core/base/errors.ts";
+import { reserveUseOf } from "#core/facts/cluster/reserve-use.ts";
 import { deployedProject } from "./exporting.ts";
 
 async function shop() {
@@ -29,6 +31,21 @@ test("a stack without a kept file needs one deployment, which replaces no task a
   expect(await must("deploy")).toContain("nothing to change");
   expect([...state.task.keys(), ...state.deployment.keys(), ...state.serviceVersion.keys()]).toEqual(before);
   expect(await exported()).toMatchObject({ images: "web:1,db:1", warnings: null });
+});
+
+test("on a full disk, a deployment that only removes a service succeeds without its file", async () => {
+  const { backend, state, edit, davit, must, exported } = await shop();
+  backend.file.onSubmit = (commit) => {
+    if (reserveUseOf(state, commit) === "forbidden") throw new DiskFullError("the disk is full");
+  };
+  edit("web: {image: web:2}");
+  expect(await davit("deploy --detach --yes")).toMatchObject({ code: 1, said: expect.stringContaining("is full") });
+  edit("web: {image: web:1}");
+  expect(await must("deploy --yes")).toContain("has not kept this Compose file");
+  backend.file.onSubmit = () => undefined;
+  expect(await exported()).toMatchObject({ warnings: ["db is in the file, but is not deployed"] });
+  await must("deploy");
+  expect(await exported()).toMatchObject({ images: "web:1", warnings: null });
 });
 
 test("a file that the previous release has deleted is kept again by the next deployment", async () => {

@@ -87,7 +87,7 @@ export async function withMoment<Result>(
   return await use({ ...outcome, ...effort, startedAtMs });
 }
 
-async function capture(attempt: Attempt, { volumes: names, earlier }: MomentRequest): Promise<Moment> {
+async function capture(attempt: Attempt, { volumes: names, earlier, mayPause = true }: MomentRequest): Promise<Moment> {
   const { clock, signal, cleanup } = attempt;
   const volumes = await afterAll(names.map((name) => listVolume(attempt, name)));
   const flushedAtMs = await timeBeforeFlush(clock);
@@ -96,6 +96,10 @@ async function capture(attempt: Attempt, { volumes: names, earlier }: MomentRequ
   const changes = await afterAll(volumes.map((volume) => findChangeSince(volume, volume.firstListing, signal)));
   if (earlier === undefined && changes.every((change) => change === undefined))
     return { atMs: flushedAtMs, flushedAtMs, views: new Map(volumes.map((one) => [one.name, viewInPlace(one)])) };
+  if (!mayPause) {
+    const changed = names.filter((_, index) => changes[index] !== undefined);
+    throw new InterruptionError(`files are changing in ${changed.join(" and ")}, where 'pause: false' forbids a pause`);
+  }
   attempt.effort.hasCopies = true;
   const limit = {
     folder: volumes[0]?.copyDisk,

@@ -1,5 +1,5 @@
-// Holds a moment for the coordinator, so that the backups of several volumes can read it. Each of them is an operation
-// of its own, with its own repository.
+// Holds a moment for the coordinator, so that the backups or the export of several volumes can read it. Each read is an
+// operation of its own.
 
 import { randomUUID } from "node:crypto";
 import { DavitError } from "#core/base/errors.ts";
@@ -7,6 +7,7 @@ import type { MomentOutcome, MomentStep } from "#core/protocol/moment-calls.ts";
 import type { VolumeOperation } from "../base/operation.ts";
 import { sourcePathOf } from "../base/volume-access.ts";
 import { type AwaitOthers, type Moment, withMoment } from "./capture.ts";
+import { attemptsToSkip } from "./read-once.ts";
 import { setAsideOutdatedSqliteCopies } from "./sqlite-copies.ts";
 import type { VolumeView } from "./view.ts";
 
@@ -15,7 +16,12 @@ export type HeldView = VolumeView & Omit<Moment, "views">;
 const heldMoments = new Map<string, Moment>();
 
 export const holdMoment: VolumeOperation<"holdMoment"> = async (context, request) => {
-  for (const volume of request.volumes) await setAsideOutdatedSqliteCopies(await sourcePathOf(context, volume));
+  const { volumes, sharedId, exportAttempt, mayPause = true } = request;
+  // An export may run during a backup, whose copies are not outdated.
+  if (exportAttempt === undefined)
+    for (const volume of volumes) await setAsideOutdatedSqliteCopies(await sourcePathOf(context, volume));
+  const earlier =
+    exportAttempt !== undefined && mayPause ? await attemptsToSkip(context, volumes, exportAttempt) : request.earlier;
   const report = (outcome: MomentOutcome | MomentStep): Promise<void> =>
     context.output(Buffer.from(JSON.stringify(outcome)));
   const input = context.input[Symbol.asyncIterator]();
@@ -23,10 +29,9 @@ export const holdMoment: VolumeOperation<"holdMoment"> = async (context, request
     await report({ kind });
     if ((await input.next()).done === true) throw new DavitError("unavailable", "another node could not pause");
   };
-  const { sharedId } = request;
   await withMoment(
     context,
-    { ...request, awaitOthers: sharedId === undefined ? undefined : awaitOthers },
+    { ...request, earlier, awaitOthers: sharedId === undefined ? undefined : awaitOthers },
     async (capture) => {
       if (capture.kind !== "held") return await report(capture);
       const { moment, ...outcome } = capture;
@@ -48,6 +53,6 @@ export function heldViewOf(id: string, volume: string): HeldView {
   const moment = heldMoments.get(id);
   const view = moment?.views.get(volume);
   if (moment === undefined || view === undefined)
-    throw new DavitError("unavailable", "the connection to the coordinator was interrupted during the backup");
+    throw new DavitError("unavailable", "the connection to the coordinator was interrupted while the data was read");
   return { ...view, atMs: moment.atMs, flushedAtMs: moment.flushedAtMs };
 }

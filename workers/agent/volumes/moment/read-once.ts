@@ -2,12 +2,15 @@
 // recently is paused and copied at once, even if no file changes just now.
 
 import { MAX_PAUSES } from "#core/backups/moments.ts";
+import { invariant } from "#core/base/invariant.ts";
+import type { EarlierAttempts } from "#core/protocol/moment-calls.ts";
 import type { OperationContext } from "../base/operation.ts";
 import { runProgram } from "../base/program.ts";
 import { sourcePathOf } from "../base/volume-access.ts";
 import { startDeadline, withMoment } from "./capture.ts";
 import { describeChange } from "./file-states.ts";
 import { writersOf } from "./pause.ts";
+import type { VolumeView } from "./view.ts";
 
 const RECENT_MINUTES = 60;
 /** The command line waits 60 s for the first byte of an export. */
@@ -20,23 +23,44 @@ export async function readOnceAtOneMoment(
   volume: string,
   read: (mountNamespace?: string) => Promise<void>,
 ): Promise<string | undefined> {
-  const sinceMs = context.clock.nowMs();
   const message = `listing and copying its files takes more than ${MAX_PREPARATION_MS / 1_000} s`;
   using deadline = startDeadline(context.clock, MAX_PREPARATION_MS, message);
-  const isInUse = await wasWrittenRecently({ ...context, signal: deadline.signal }, volume).catch(() => false);
+  const first = await attemptsToSkip({ ...context, signal: deadline.signal }, [volume], 1);
   for (let attempt = 1; ; attempt++) {
-    const earlier = isInUse ? { sinceMs, pauses: attempt } : undefined;
+    const earlier = first && { ...first, pauses: attempt };
     const request = { volumes: [volume], earlier, deadline: deadline.signal };
     const result = await withMoment(context, request, async (capture) => {
       if (capture.kind === "changed" && attempt < MAX_PAUSES) return TRY_AGAIN;
       if (capture.kind !== "held") return await read().then(() => capture.reason);
       const view = capture.moment.views.get(volume);
-      await read(view?.mountNamespace);
-      const change = await view?.findChange(context.signal);
-      return change && describeChange(change);
+      invariant(view !== undefined, "a moment has a view of each of its volumes");
+      return await readView(context, () => view, read);
     });
     if (result !== TRY_AGAIN) return result;
   }
+}
+
+/** Returns what has changed if `read` has not seen the view's moment. `requireView` throws once the view is gone. */
+export async function readView(
+  { signal }: OperationContext,
+  requireView: () => VolumeView,
+  read: (mountNamespace?: string) => Promise<void>,
+): Promise<string | undefined> {
+  await read(requireView().mountNamespace);
+  const change = await requireView().findChange(signal);
+  return change && describeChange(change);
+}
+
+/** For volumes in use, an export begins where a backup would be after this many pauses. */
+export async function attemptsToSkip(
+  context: OperationContext,
+  volumes: readonly string[],
+  pauses: number,
+): Promise<EarlierAttempts | undefined> {
+  const sinceMs = context.clock.nowMs();
+  for (const volume of volumes)
+    if (await wasWrittenRecently(context, volume).catch(() => false)) return { sinceMs, pauses };
+  return undefined;
 }
 
 async function wasWrittenRecently(context: OperationContext, volume: string): Promise<boolean> {

@@ -12,7 +12,8 @@ import { runProgramOrThrow, programError, runProgram } from "../base/program.ts"
 import { availableSpace, usedSpace } from "../base/space.ts";
 import { createStaging, discardStaging } from "../base/staging.ts";
 import { sourcePathOf, isSpaceUsedUp, noSpaceError } from "../base/volume-access.ts";
-import { readOnceAtOneMoment } from "../moment/read-once.ts";
+import { heldViewOf } from "../moment/held-moments.ts";
+import { readOnceAtOneMoment, readView } from "../moment/read-once.ts";
 import { checkDeletable, checkUnused, deletePreviousData, fingerprintData } from "../store/previous-data.ts";
 import withoutUserNamesScript from "./without-user-names.sh" with { type: "text" };
 
@@ -35,9 +36,11 @@ const SPACE_CHECK_INTERVAL_BYTES = 1024 * 1024;
 
 const HIDE_USER_NAMES_ARGV = ["unshare", "--mount", "sh", "-c", withoutUserNamesScript, "davit-export"];
 
-export const exportArchive: VolumeOperation<"exportArchive"> = async (context, { volume, mayPause = false }) => {
+export const exportArchive: VolumeOperation<"exportArchive"> = async (context, request) => {
+  const { volume, momentId, mayPause = false } = request;
   const path = await sourcePathOf(context, volume);
   const read = (mountNamespace?: string): Promise<void> => writeArchive(context, path, mountNamespace);
+  if (momentId !== undefined) return { liveReason: await readView(context, () => heldViewOf(momentId, volume), read) };
   return mayPause ? { liveReason: await readOnceAtOneMoment(context, volume, read) } : await read().then(() => null);
 };
 
