@@ -8,8 +8,8 @@ import { isStoredAsLost } from "../nodes/nodes.ts";
 import { specOf } from "../services/current-version.ts";
 import { hasReleasedResources, isCompleted } from "../services/tasks.ts";
 
-/** An ordinary request has ended by then. A caller that ignores its stop signal must not make the stops add up. */
-export const MAX_CALLER_WAIT_MS = 2_000;
+/** The usual drain time of a last task. Callers that ignore their stop signal must not make the stops add up. */
+export const MAX_CALLER_WAIT_MS = 5_000;
 
 /** Returns the tasks that may still run. One on a lost node reaches no other node, and stops when its node is back. */
 export function remainingTasks(state: State, { stack, removedServiceIds = [] }: DataRollback): readonly Task[] {

@@ -189,7 +189,7 @@ test("a plain rollback after one with data does not lead forward to a deployment
 
 test.each([
   ["has stopped", true],
-  ["has had two seconds", false],
+  ["has had five seconds", false],
 ])("the database stops only when the application that depends on it %s", (_, stops) => {
   const model = updatedShop({ depends_on: ["db"] });
   const isServing = (name: string) =>
@@ -200,8 +200,8 @@ test.each([
   model.repository.workOnRollbacks();
   model.planUntilIdle();
   expect([isServing("shop_web"), isServing("shop_db")]).toEqual([false, true]);
-  if (stops) model.run(1_900);
-  else model.nowMs += 2_000;
+  if (stops) model.run(4_000);
+  else model.nowMs += 5_000;
   model.planUntilIdle();
   expect(isServing("shop_db")).toBe(false);
 });
