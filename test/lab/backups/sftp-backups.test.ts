@@ -26,9 +26,9 @@ test.each([
     const { coordinator } = cluster;
     const backup = { repository: place.replace("HOST", lab.ip("n1")), ssh_key: "ann_key", after: "rm /data/note" };
     const app = { image: `${lab.registry}/web:v1`, volumes: ["data:/data"], stop_grace_period: "0s" };
-    const stdin = JSON.stringify({ name, services: { app }, volumes: { data: { "x-davit": { backup } } } });
+    const stdin = JSON.stringify({ services: { app }, volumes: { data: { "x-davit": { backup } } } });
     const folder = `/var/lib/docker/volumes/${name}_data/_data`;
-    await coordinator.must(["deploy", "-f", "-"], { stdin });
+    await coordinator.must(["deploy", "-p", name, "-f", "-"], { stdin });
     await lab.on("n1", `echo kept >${folder}/note`);
 
     expect(await coordinator.must(["volume", "backup", `${name}_data`])).toContain("it is crash-consistent");
