@@ -170,4 +170,19 @@ describe("under Docker Compose", () => {
       await inWeb("ls /shared/newer");
     },
   );
+
+  test("a load that fails leaves no empty volume behind, and can be repeated", { timeout: TIMEOUT_MS }, async () => {
+    await lab.on("n1", "cd /opt/built && docker compose down --volumes && docker volume rm built-shared");
+    const before = await lab.on("n1", "docker volume ls --quiet");
+    const missingFile = `services: {web: {secrets: [key]}}\nsecrets: {key: {file: ./key.txt}}`;
+    writeFileSync(join(platform.folderOf("built"), "compose.override.yaml"), missingFile);
+    const failed = await inProject("built", "sh davit-export/load.sh");
+    expect(failed).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("the data is not loaded") });
+    expect(await lab.on("n1", "docker volume ls --quiet")).toBe(before);
+    const again = "touch key.txt && sh davit-export/load.sh && docker compose up --detach";
+    await lab.on(
+      "n1",
+      `cd /opt/built && ${again} && docker compose exec -T web ls /var/www/html/built /shared/external`,
+    );
+  });
 });

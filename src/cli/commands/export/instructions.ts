@@ -38,7 +38,7 @@ export function renderScript(written: WrittenExport): string {
     ...inFolders
       .toSorted((a, b) => (folderOf(a)?.length ?? 0) - (folderOf(b)?.length ?? 0))
       .map((one) => folderLine(one, written)),
-    ...inVolumes.flatMap(({ name, isExternal }) => (isExternal ? call("docker", "volume", "create", name) : [])),
+    ...inVolumes.flatMap(({ name, isExternal }) => (isExternal ? call("create_external_volume", name) : [])),
     ...(inVolumes.length === 0 ? [] : ["docker compose create"]),
     ...inVolumes.map((one) =>
       call("load_volume", archiveOf(one), mountOf(one)?.service ?? "", mountOf(one)?.target ?? ""),
@@ -129,6 +129,15 @@ export function renderReadme(written: WrittenExport, warnings: readonly string[]
     code([...inProject, "davit deploy"]),
     ...(volumes.length === 0 ? [] : ["Only in another cluster, load the volumes:"]),
     code(volumes.map(({ name, archive }) => `davit volume import ${quoteWord(name)} < ${fromProject(archive)}`)),
+    ...section(
+      "Data that davit cannot load",
+      (data ?? []).flatMap(({ kind, name, archive }) => {
+        if (kind === "volume") return [];
+        return kind === "host_folder"
+          ? `- Before the first deployment, unpack ${archive} as root into ${name} on one node, with \`tar -xp --numeric-owner\`.`
+          : `- ${archive} has the data of ${name}. Mount a named volume there, and import the archive into it.`;
+      }),
+    ),
   ];
   return `${sections.filter((text) => text !== "").join("\n\n")}\n`;
 }

@@ -25,6 +25,25 @@ begin_data() {
   docker compose config --quiet || fail "supply what README.md lists, then run this script again"
   [ -z "$(docker compose ps --all --quiet)" ] || fail "the project has containers on this host, so nothing was loaded"
   earlier_volumes=$(docker volume ls --quiet)
+  project=$(docker compose config | sed -n 's/^name: //p')
+  external_volumes=
+  trap '[ $? = 0 ] || remove_new_volumes' EXIT
+  trap 'exit 1' HUP INT TERM
+}
+
+# A second run would take the empty or half-filled volumes of a failed one for the user's own.
+remove_new_volumes() {
+  docker compose rm --force --volumes >/dev/null 2>&1 || true
+  for volume in $external_volumes $(docker volume ls --quiet --filter "label=com.docker.compose.project=$project"); do
+    echo "$earlier_volumes" | grep -qxF -- "$volume" || docker volume rm "$volume" >/dev/null || true
+  done
+  echo "load.sh: the data is not loaded, so do not start the project. Remove the cause, and run this script again" >&2
+}
+
+# create_external_volume NAME
+create_external_volume() {
+  external_volumes="$external_volumes $1"
+  docker volume create "$1"
 }
 
 # extract ARCHIVE FOLDER [OPTION...]
@@ -64,7 +83,7 @@ load_volume() {
     while IFS=: read -r name path; do [ "$path" != "$3" ] || echo "$name"; done)
   [ -n "$volume" ] || fail "the service $2 has no volume at $3"
   if echo "$earlier_volumes" | grep -qxF -- "$volume"; then
-    fail "the volume $volume existed before, and stays as it is. If you do not need its data, run 'docker compose down' and remove it"
+    fail "the volume $volume existed before, and stays as it is. If you do not need its data, remove it"
   fi
   mount_point=$(docker volume inspect --format '{{.Mountpoint}}' "$volume")
   [ -d "$mount_point" ] || fail "the volume $volume is not on this host: run this script where Docker runs"

@@ -111,6 +111,7 @@ test("only an admin gets a host's folder, and a file of the host is named", asyn
   expect((await exportTo(" --data")).read("davit-export/load.sh")).toContain(
     "\nload_folder data/1-srv-db.tar /srv/db\n",
   );
+  expect((await exportTo(" --data")).read("davit-export/README.md")).toContain("as root into /srv/db on one node");
   const asDeployer = await exportTo(" --data", { client: await clientOf("deployer") });
   expect(asDeployer.said).toContain("lacks the data of /srv/db: only an admin can export a host's folder");
   backend.placeOn = () => undefined;
