@@ -16,7 +16,7 @@ const stackSnapshotSchema = z
     data: z.array(text),
     /** The part of `data` that does not show the same moment as the rest. */
     live: z.array(text),
-    /** The total size of its files. Absent with restic before 0.17. */
+    /** The total size of its files. With restic before 0.17, only the newest backups have it. */
     bytes: optional(integer),
     /** The number of the stack's newest deployment at that time. */
     deployment: optional(integer),

@@ -11,10 +11,14 @@ const MAX_NAMED_BACKUPS = 20;
 
 export type Candidate = Pick<SnapshotView, "id" | "at" | "isIncomplete" | "consistency" | "liveDatabase">;
 
-export function checkSnapshotId(volume: string, snapshot: string): void {
+export function checkSnapshotId(
+  name: string,
+  snapshot: string,
+  listCommand = `\`davit volume snapshots ${name}\``,
+): void {
   if (/^(latest|[0-9a-f]{4,64})$/.test(snapshot)) return;
-  throw new DavitError("invalid_input", `cannot restore ${volume}: '${snapshot.slice(0, 80)}' is not a backup ID`, {
-    hint: `see them: \`davit volume snapshots ${volume}\``,
+  throw new DavitError("invalid_input", `cannot restore ${name}: '${snapshot.slice(0, 80)}' is not a backup ID`, {
+    hint: `see them: ${listCommand}`,
   });
 }
 

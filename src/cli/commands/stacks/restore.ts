@@ -3,6 +3,7 @@
 import { buildCommand } from "@stricli/core";
 import { formatAge } from "#client/units.ts";
 import type { RestorePlanView, StackSnapshotView } from "#contract/services/stack-restores.ts";
+import { checkSnapshotId } from "#core/backups/choose-snapshot.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
 import { optionalField } from "#core/base/optional-field.ts";
 import { describeItem } from "#core/facts/cluster/rebuild.ts";
@@ -72,6 +73,7 @@ export const stackRestore = buildCommand<RestoreFlags, [string], CliContext>({
     },
   },
   async func(flags, name) {
+    checkSnapshotId(name, flags.snapshot ?? "latest", `\`davit stack snapshots ${flags.fromStack ?? name}\``);
     const client = await this.client();
     printTargetCluster(this);
     const body = { ...optionalField("snapshot", flags.snapshot), ...optionalField("fromStack", flags.fromStack) };

@@ -119,7 +119,9 @@ function describeKeptData(
   if (kept.length === 0) return [];
   const byHand = kept.flatMap(({ kind, name, node, keptAs }) => {
     if (kind === "volume") return [];
-    if (kind === "host_folder") return `on ${node}, put ${keptAs} in the place of ${name}`;
+    const move = (from: string, to: string): string => `mv -T ${quoteWord(from)} ${quoteWord(to)}`;
+    if (kind === "host_folder")
+      return `on ${node}, as root: ${move(name, `${keptAs}.backup`)} && ${move(keptAs, name)}`;
     return `in the Compose file, mount ${keptAs} as an external volume at ${name}`;
   });
   const uses = kept.flatMap(({ kind, keptAs }) => (kind === "volume" ? `davit volume use ${quoteWord(keptAs)}` : []));
@@ -140,10 +142,17 @@ function describeKeptData(
       ? [inOneLine([...commands, last])]
       : [inOneLine(commands), ...byHand, isFunction ? "deploy the newer code again" : inOneLine([last])];
   const keptNames = kept.map(({ keptAs }) => keptAs).join(", ");
-  if (isRestore && restoresFrom !== stack) return [`the old data of ${stack} is kept as ${keptNames}`];
+  if (isRestore && restoresFrom !== stack) {
+    const volumes = kept.flatMap(({ kind, keptAs }) => (kind === "host_folder" ? [] : quoteWord(keptAs)));
+    const prune = volumes.length === 0 ? "" : `. To delete its volumes: \`davit volume prune ${volumes.join(" ")}\``;
+    return [`the old data of ${stack} is kept as ${keptNames}${prune}`];
+  }
+  const way = steps.filter((step) => step !== "");
   return [
     `the newer data is kept as ${keptNames}`,
-    `to return to the newer data, run: ${steps.filter((step) => step !== "").join("; then ")}`,
+    ...(way.length === 1
+      ? [`to return to the newer data, run: ${way.join()}`]
+      : ["to return to the newer data:", ...way.map((step, at) => `${at + 1}. ${step}`)]),
     ...(isFunction || isRestore
       ? []
       : ["that needs the Compose file of the newer version, or of its fix, and its --profile flags if it has any"]),

@@ -2,6 +2,7 @@
 // the backup before one update, has saved of that stack. Pure.
 
 import { compareBy } from "../../base/compare.ts";
+import { optionalField } from "../../base/optional-field.ts";
 import type { ClusterBackup, ListedSnapshot, StackEntry } from "../../model/cluster/cluster-backup.ts";
 import type { State } from "../../model/world.ts";
 import { type ClusterData, clusterDataOf, labelOf, lastingServices, stackOf } from "./data.ts";
@@ -46,7 +47,14 @@ export function stackSnapshotsOf(
   );
   const groupOf = (ids: readonly string[], entry?: StackEntry, isBeforeUpdate = false): readonly StackSnapshot[] => {
     // An index also names earlier snapshots that must stay, such as the last full one of data that has shrunk.
-    const named = ids.flatMap((id) => own.get(id) ?? []).sort((a, b) => a.atMs - b.atMs);
+    const sized = (part: ListedSnapshot): ListedSnapshot => ({
+      ...optionalField("bytes", entry?.data.find(({ snapshot }) => snapshot === part.id)?.bytes),
+      ...part,
+    });
+    const named = ids
+      .flatMap((id) => own.get(id) ?? [])
+      .map(sized)
+      .sort((a, b) => a.atMs - b.atMs);
     const parts = [...new Map(named.map((one) => [one.label, one])).values()].sort(compareBy(({ label }) => label));
     const [first] = parts;
     if (first === undefined) return [];

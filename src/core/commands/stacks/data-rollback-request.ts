@@ -124,6 +124,6 @@ export function stayingDangers(
 ): readonly Danger[] {
   if (staying.length === 0 || allowsStaying) return [];
   const message = `some data of ${stack} would keep its newer writes: ${staying.join("; ")}`;
-  const hint = "to go on without that data, run the command in a terminal, without --yes";
+  const hint = "only the answer yes in a terminal goes on without that data, and --yes does not";
   return [{ kind: "mixed_data", subject: stack, message, hint }];
 }

@@ -138,6 +138,7 @@ describe("davit stack restore", () => {
       EXIT.notFound,
       "shop has no backup ffffffff",
     ],
+    ["an empty ID", `${RESTORE} --snapshot `, {}, EXIT.usage, "'' is not a backup ID"],
     ["an unknown source", `${RESTORE} --from-stack blog`, {}, EXIT.notFound, "there is no stack 'blog'"],
   ] as const)("%s changes nothing", async (_, line, options, code, text) => {
     const { davit, record, client } = await setUp();
@@ -309,6 +310,7 @@ describe("--from-stack", () => {
       { name: "staging_files", snapshot: snapshotOf("/srv/shop"), isOfFolder: true, state: "swapped" },
     ]);
     for (const text of [
+      "To delete its volumes: davit volume prune staging_db.replaced-",
       "passwords, customers and queued work of shop",
       "/srv/mail of n1 stays as it is: shop has no data at mail:/mail",
       "/srv/index of n1 is not copied: staging has no data at search:/index",

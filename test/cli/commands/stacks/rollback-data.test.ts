@@ -164,7 +164,9 @@ describe("davit rollback --data", () => {
 
   test("with --include, the way back names the folder that has the newer files", async () => {
     const { davit } = await setUpUpdated((version) => shopServices(version, FOLDER));
-    const said = expect.stringMatching(/on n2, put \/srv\/files\.replaced-\w{8} in the place of \/srv\/files/);
+    const said = expect.stringMatching(
+      /\n2\. on n2, as root: mv -T \/srv\/files \S+ && mv -T \/srv\/files\.replaced-\w{8} \/srv\/files\n3\. /,
+    );
     expect(await davit(`${UNDO} --include /srv/files`)).toMatchObject({ code: 0, said });
   });
 
@@ -224,7 +226,7 @@ describe("after other steps", () => {
     const { davit, model } = await setUpUpdated((version) => shopServices(version, FOLDER));
     model.requestDataRollback({ allowsStaying: true });
     expect((await davit(`${UNDO} --include /srv/files`)).said).toContain("cannot begin another rollback");
-    expect((await davit(`${UNDO} --include /srv/files`)).said).toContain("put /srv/files.replaced-");
+    expect((await davit(`${UNDO} --include /srv/files`)).said).toContain("mv -T /srv/files.replaced-");
     expect((await davit(`${UNDO} --include /srv/files`)).said).toContain("has already returned");
   });
 
