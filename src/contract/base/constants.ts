@@ -253,7 +253,7 @@ export type DangerKind =
   | "mixed_data"
   /** A replica or a one-off container would be a second server on the directory of a database. */
   | "shared_database"
-  /** A service would start on data to which a container writes that davit does not manage. */
+  /** A service would start on data to which a container writes that davit does not manage, or another stack. */
   | "data_in_use"
   /** A new stack would start empty, and is an earlier one under another name. */
   | "stack_renamed"

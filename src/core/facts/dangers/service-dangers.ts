@@ -4,6 +4,7 @@ import type { Danger } from "../../base/errors.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import type { Change } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
+import { copiedFolderDangers } from "./copied-folders.ts";
 import { databasePortDangers } from "./database-ports.ts";
 import { nameDangers } from "./shared-names.ts";
 
@@ -17,5 +18,5 @@ export function serviceDangers(before: State, changes: readonly Change[]): reado
   };
   if (!changes.some(changesSpec)) return [];
   const after = stateAfter(before, changes);
-  return [...nameDangers(before, after), ...databasePortDangers(before, after)];
+  return [...nameDangers(before, after), ...databasePortDangers(before, after), ...copiedFolderDangers(before, after)];
 }
