@@ -235,7 +235,7 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
     const consent = new Consent(this, flags);
     await consent.confirm(`Remove stack ${stack} (${serviceCountText})${deleteDataClause}?`, dangers);
     await removeStack(this, stack, { ...flags, consent }, undeclaredVolumeNames);
-    if (undeclaredVolumeNames.length > 0)
+    if (stackVolumes.some(({ name, replaced }) => replaced === undefined && undeclaredVolumeNames.includes(name)))
       printInfo(
         this,
         `to delete the volumes that the Compose file does not have or marks as external: \`davit stack rm --volumes ${stack}\``,

@@ -277,6 +277,13 @@ export function describeKeptVolumes(
     lines.push(
       `davit deletes these volumes when the preview expires, in ${formatRoundedDuration(Math.max(0, Math.floor((expiryMs - deploy.context.nowMs) / 1_000) * 1_000))}: ${expiring}. To keep them, deploy ${deploy.stack} again with --expires never`,
     );
+  const oldData = volumes.flatMap(({ name, originalName }) =>
+    originalName === undefined || earlierData.includes(name) || volumes.some((one) => one.name === originalName)
+      ? []
+      : name,
+  );
+  if (oldData.length > 0 && deletesVolumes === true)
+    lines.push(`to delete the old data too, run \`davit volume rm ${oldData.join(" ")}\``);
   if (earlierData.length > 0 && deletesVolumes !== false)
     lines.push(`to delete the data from before the preview, run \`davit volume rm ${earlierData.join(" ")}\``);
   return lines;
