@@ -12,6 +12,7 @@ import {
   snapshotsOf,
 } from "#core/backups/cluster/entries.ts";
 import { INDEX_LABEL, indexTags } from "#core/backups/cluster/repository.ts";
+import { withStackSnapshots } from "#core/backups/cluster/stack-snapshots.ts";
 import { liveDatabaseFields } from "#core/backups/consistency.ts";
 import { stackMomentWarnings } from "#core/backups/moments.ts";
 import { writtenByOf } from "#core/backups/written-by.ts";
@@ -146,7 +147,9 @@ export class FakeClusterBackups implements ClusterBackupBackend {
 
   readonly snapshotsOf = async (volume: string): Promise<readonly Snapshot[]> => {
     this.#open();
-    return this.#snapshots.flatMap(({ label, ...snapshot }) => (label === volume ? snapshot : []));
+    const own = this.#snapshots.flatMap(({ label, ...snapshot }) => (label === volume ? snapshot : []));
+    const backup = clusterBackupOf(this.#model.state);
+    return backup === undefined ? own : withStackSnapshots(this.#model.state, backup, this.listed, volume, own);
   };
 
   readonly readFiles: ClusterBackupBackend["readFiles"] = (_settings, label, request) =>

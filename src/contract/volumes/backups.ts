@@ -168,6 +168,8 @@ const snapshotSchema = z
     isOfCluster: optional(z.literal(true)),
     /** The number of the stack's newest deployment at that time. Absent if the backup does not record it. */
     deployment: optional(integer),
+    /** The ID of the stack's backup of which it is a part. A restore takes that ID too. */
+    stackSnapshot: optional(text),
     /** The images that had last run on the data. */
     images: optional(z.array(text)),
   })

@@ -3,6 +3,7 @@
 import type { ClusterBackupBackend, UpdateBackupBackend } from "#api/backend/cluster-backups.ts";
 import { clusterBackupOf, entriesOf, snapshotsOf } from "#core/backups/cluster/entries.ts";
 import { INDEX_LABEL, neededSnapshots } from "#core/backups/cluster/repository.ts";
+import { withStackSnapshots } from "#core/backups/cluster/stack-snapshots.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { chooseIndexNode } from "#core/commands/backups/cluster-run-plan.ts";
 import { updateSnapshotsOf } from "#core/commands/backups/update-backups.ts";
@@ -59,13 +60,15 @@ export function createClusterBackups(
       const backup = clusterBackupOf(queue.state);
       if (backup === undefined) return [];
       const target = targetOf(backup, volume);
+      const listed = await listing();
       const valid = new Set([
-        ...neededSnapshots(await listing()),
+        ...neededSnapshots(listed),
         ...entriesOf(backup).flatMap(snapshotsOf),
         ...updateSnapshotsOf(queue.state),
       ]);
       const repository = await client.open(target);
-      const snapshots = (await repository.run("listSnapshots", {})).filter(({ id }) => valid.has(id));
+      const own = (await repository.run("listSnapshots", {})).filter(({ id }) => valid.has(id));
+      const snapshots = withStackSnapshots(queue.state, backup, listed, volume, own);
       return options?.withSizes === true ? await withSizes(repository, snapshots) : snapshots;
     },
   };

@@ -9,7 +9,10 @@ import { isSameSnapshot } from "./volume-backups.ts";
 /** A hint should fit on a few lines. */
 const MAX_NAMED_BACKUPS = 20;
 
-export type Candidate = Pick<SnapshotView, "id" | "at" | "isIncomplete" | "consistency" | "liveDatabase">;
+export type Candidate = Pick<
+  SnapshotView,
+  "id" | "at" | "isIncomplete" | "consistency" | "liveDatabase" | "stackSnapshot"
+>;
 
 export function checkSnapshotId(
   name: string,
@@ -31,17 +34,17 @@ export function chooseSnapshot<One extends Candidate>(
   }: { readonly snapshots: readonly One[]; readonly unreadable?: readonly UnreadableRepository[] },
   requested: string,
 ): One {
-  const [chosen, ...others] =
-    requested === "latest"
-      ? [preferCrashConsistent(snapshots).chosen]
-      : snapshots.filter(({ id }) => isSameSnapshot(id, requested));
+  const matching = snapshots.filter(({ id, stackSnapshot = id }) =>
+    [id, stackSnapshot].some((one) => isSameSnapshot(one, requested)),
+  );
+  const [chosen, ...others] = requested === "latest" ? [preferCrashConsistent(snapshots).chosen] : matching;
   if (chosen !== undefined && others.length === 0) return chosen;
   if (chosen !== undefined)
     throw new DavitError(
       "invalid_input",
       `the IDs of ${others.length + 1} backups of ${label} start with ${requested}`,
       {
-        hint: `name one of ${describeSnapshots(snapshots.filter(({ id }) => isSameSnapshot(id, requested)))}`,
+        hint: `name one of ${describeSnapshots(matching)}`,
       },
     );
   if (snapshots.length === 0)

@@ -95,7 +95,7 @@ async function findEarlierClusterBackups(
     if (id === undefined) return [];
     const message = `the volume ${volume} is new, but ${backup.repository} has a backup of it. A deployment does not restore that`;
     const needsConsent = !deletedVolume.has(volume);
-    const hint = `to get that data, deploy${needsConsent ? " with --yes" : ""}, and then run \`davit volume restore ${volume} --snapshot ${id}\``;
+    const hint = `to get that data, deploy${needsConsent ? " with --yes" : ""}, and then run \`davit volume restore ${volume} --snapshot ${id}\`. \`davit stack restore STACK --snapshot ${id}\` brings all data of its stack`;
     return { volume, result: "found", needsConsent, message, hint } as const;
   });
 }

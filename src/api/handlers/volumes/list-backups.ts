@@ -173,5 +173,6 @@ function snapshotView(snapshot: Snapshot): SnapshotView {
     ...optionalField("isBeforeSkipped", isBeforeSkipped),
     ...optionalField("deployment", deployment),
     ...optionalField("images", images),
+    ...optionalField("stackSnapshot", snapshot.stackSnapshot),
   };
 }

@@ -112,7 +112,7 @@ async function waitForServices(
 }
 
 function describeKeptData(
-  { stack, items, restoresFrom }: DataRollbackView,
+  { stack, items, restoresFrom, migrations = [] }: DataRollbackView,
   services: readonly ServiceView[],
 ): readonly string[] {
   const kept = items.flatMap(({ keptAs, ...item }) => (keptAs === undefined ? [] : { ...item, keptAs }));
@@ -125,9 +125,11 @@ function describeKeptData(
     return `in the Compose file, mount ${keptAs} as an external volume at ${name}`;
   });
   const uses = kept.flatMap(({ kind, keptAs }) => (kind === "volume" ? `davit volume use ${quoteWord(keptAs)}` : []));
-  // A deployment starts what is stopped, so a service that has completed would run again.
+  // A deployment starts what is stopped, so a service that has completed would run again. A migration of a restore
+  // must, because the others wait for it if it fails.
   const active = services.filter(
-    ({ mode, completed, running }) => isJobMode(mode) || completed === undefined || running > 0,
+    ({ name, mode, completed, running }) =>
+      isJobMode(mode) || completed === undefined || running > 0 || migrations.includes(name),
   );
   const commands = [
     ...(active.length === 0 ? [] : [`davit stop ${active.map(({ name }) => name).join(" ")}`]),

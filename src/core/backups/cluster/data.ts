@@ -3,6 +3,7 @@
 
 import { compareBy } from "../../base/compare.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { servicesAwaiting } from "../../facts/services/completion.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { createdNodesOf, dataNodesOf, isGlobalService, pinOf } from "../../facts/volumes/copies.ts";
 import { hostFoldersOf, isOnNetwork, isWithin } from "../../facts/volumes/host-folders.ts";
@@ -13,7 +14,7 @@ import { dataOf } from "../../facts/volumes/task-data.ts";
 import { indexMounts, servicesMounting } from "../../facts/volumes/volume-users.ts";
 import type { ClusterBackup, DataName } from "../../model/cluster/cluster-backup.ts";
 import type { Service, Volume } from "../../model/records.ts";
-import { isNodeLocalVolume } from "../../model/services/service-spec.ts";
+import { isNodeLocalVolume, type ServiceSpec } from "../../model/services/service-spec.ts";
 import { parseRepository } from "../../model/volumes/backup-repository.ts";
 import type { State } from "../../model/world.ts";
 import { LEFT_OUT, type LeftOutCause } from "./left-out.ts";
@@ -176,6 +177,12 @@ function taskNodesOf(state: State, { id }: Service): readonly NodeId[] {
   return [...new Set((running.length > 0 ? running : tasks).flatMap(({ nodeId }) => nodeId ?? []))].sort();
 }
 
+/** A migration often takes the image of its database only for the client, and no other service can read its VOLUME. */
+function imageCause(state: State, service: Service, spec: ServiceSpec, target: string): LeftOutCause | undefined {
+  if (tyingImagePaths(spec, [target]).length === 0) return "replicas";
+  return servicesAwaiting(state, service).length > 0 ? "migration" : undefined;
+}
+
 function imageData(state: State, service: Service): readonly ClusterData[] {
   const spec = { ...specOf(state, service), mode: service.mode };
   return dataOf(state, service)
@@ -187,7 +194,7 @@ function imageData(state: State, service: Service): readonly ClusterData[] {
       ...placeOn(state, nodeId),
       stack: stackOf(service),
       services: [service],
-      leftOut: serviceCause(service) ?? (tyingImagePaths(spec, [target]).length === 0 ? "replicas" : undefined),
+      leftOut: serviceCause(service) ?? imageCause(state, service, spec, target),
     }));
 }
 

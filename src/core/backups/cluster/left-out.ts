@@ -35,7 +35,13 @@ export const LEFT_OUT = {
   preview: dispensable("it belongs to a preview"),
   global: dispensable("each node has its own"),
   unpinned: dispensable("it is listed in x-davit.unpinned"),
+  migration: { ...dispensable("only a migration has it"), canInclude: true },
   replicas: dispensable("each replica has its own"),
 } as const satisfies Record<string, LeftOut>;
 
 export type LeftOutCause = keyof typeof LEFT_OUT;
+
+/** Whether nobody would miss the data, so that no plan needs to name it. */
+export function isIncidental(cause: LeftOutCause | undefined): boolean {
+  return cause === "logs" || cause === "migration";
+}

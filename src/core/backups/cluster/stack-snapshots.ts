@@ -4,6 +4,7 @@
 import { compareBy } from "../../base/compare.ts";
 import { optionalField } from "../../base/optional-field.ts";
 import type { ClusterBackup, ListedSnapshot, StackEntry } from "../../model/cluster/cluster-backup.ts";
+import type { Snapshot } from "../../model/volumes/volume-backup.ts";
 import type { State } from "../../model/world.ts";
 import { type ClusterData, clusterDataOf, labelOf, lastingServices, stackOf } from "./data.ts";
 import { entriesOf, findSaved, updateEntriesOf } from "./entries.ts";
@@ -82,6 +83,20 @@ export function stackSnapshotsOf(
     .filter(({ id }) => !runs.some((run) => run.id === id))
     .map((run) => ({ run, atMs: run.atMs }));
   return [...ordered, ...updates].sort((a, b) => a.atMs - b.atMs).map(({ run }) => run);
+}
+
+/** Adds to the snapshots of one piece of data the IDs under which its stack's backups are listed. */
+export function withStackSnapshots(
+  state: State,
+  setting: ClusterBackup,
+  listing: readonly ListedSnapshot[],
+  label: string,
+  snapshots: readonly Snapshot[],
+): readonly Snapshot[] {
+  const stack = allDataOf(state, setting).find((data) => labelOf(data) === label)?.stack;
+  const backups = stack === undefined ? [] : stackSnapshotsOf(state, setting, listing, stack);
+  const ids = new Map(backups.flatMap(({ id, parts }) => parts.map((part) => [part.id, id] as const)));
+  return snapshots.map((one) => ({ ...one, ...optionalField("stackSnapshot", ids.get(one.id)) }));
 }
 
 /** The label of a host's folder begins with its node, which a rebuild may have renamed since. */

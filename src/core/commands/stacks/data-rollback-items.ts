@@ -1,7 +1,7 @@
 // Decides which data of a stack goes back to a backup, and which stays as it is. Pure.
 
 import { type ClusterData, clusterDataOf, isSameData, lastingServices } from "../../backups/cluster/data.ts";
-import { LEFT_OUT } from "../../backups/cluster/left-out.ts";
+import { isIncidental, LEFT_OUT } from "../../backups/cluster/left-out.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { describeItem } from "../../facts/cluster/rebuild.ts";
 import { specOf } from "../../facts/services/current-version.ts";
@@ -80,7 +80,7 @@ function dataWithoutSnapshot(
       staying.push(`${name}: ${data.stack === stack ? "the backup lacks it" : `it belongs to ${data.stack}`}`);
     else if (!LEFT_OUT[leftOut].startsEmpty)
       staying.push(`${name}: it has no backup, because ${LEFT_OUT[leftOut].reason}`);
-    else if (leftOut !== "logs") warnings.push(`${name} stays as it is: ${LEFT_OUT[leftOut].reason}`);
+    else if (!isIncidental(leftOut)) warnings.push(`${name} stays as it is: ${LEFT_OUT[leftOut].reason}`);
   }
   return { staying, warnings };
 }

@@ -3,7 +3,7 @@
 
 import { type ClusterData, labelOf } from "../../backups/cluster/data.ts";
 import { findSaved } from "../../backups/cluster/entries.ts";
-import type { LeftOutCause } from "../../backups/cluster/left-out.ts";
+import { isIncidental, type LeftOutCause } from "../../backups/cluster/left-out.ts";
 import { allDataOf, type StackSnapshot } from "../../backups/cluster/stack-snapshots.ts";
 import { DavitError } from "../../base/errors.ts";
 import { optionalField } from "../../base/optional-field.ts";
@@ -93,7 +93,7 @@ function chooseCopiedData(state: State, choice: RestoreChoice, all: readonly Clu
   checkNothingShared(state, choice, all);
   const writtenBy = (writer: string): readonly (ClusterData & { readonly mounts: readonly string[] })[] =>
     all
-      .filter((data) => data.leftOut !== "logs" && isWrittenBy(state, writer, data))
+      .filter((data) => !isIncidental(data.leftOut) && isWrittenBy(state, writer, data))
       .map((data) => ({ ...data, mounts: mountsOf(state, writer, data) }));
   const sources = writtenBy(from).filter((data) => !hasOnlySentFiles(state, data));
   const targets = writtenBy(stack);
@@ -150,7 +150,7 @@ function pathsOf(state: State, service: Service, { kind, name, source, volume }:
 /** Both may read the same data, and have the same folder for logs. */
 function checkNothingShared(state: State, { stack, from }: RestoreChoice, all: readonly ClusterData[]): void {
   const written = all.filter(
-    (data) => data.leftOut !== "logs" && [stack, from].some((one) => isWrittenBy(state, one, data)),
+    (data) => !isIncidental(data.leftOut) && [stack, from].some((one) => isWrittenBy(state, one, data)),
   );
   const mountedBy = (user: string): readonly ClusterData[] =>
     written.filter(({ services }) => services.some((service) => service.stack === user));

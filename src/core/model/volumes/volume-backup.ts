@@ -52,6 +52,8 @@ export type Snapshot = WrittenBy & {
   readonly liveDatabase?: string;
   /** The moment that the snapshot shows, which is shortly before `atMs`. */
   readonly momentMs?: number;
+  /** The ID of the stack's backup of which it is a part. */
+  readonly stackSnapshot?: string;
   /** The ID that it had before its tags were changed. */
   readonly originalId?: string;
 };

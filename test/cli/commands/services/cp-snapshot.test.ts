@@ -33,7 +33,7 @@ async function shop() {
 test("`volume snapshots` shows the deployment and the images of each backup, as plain text", async () => {
   const cli = new Harness({ client: (await shop()).client });
   await cli.run("volume", "snapshots", "shop_db");
-  expect(cli.stdout).toMatch(/DEPLOYMENT +IMAGE\n.*aaaa0001.* 7 +redis:7, odd.*name\n.*cc000001.* - +-\n$/);
+  expect(cli.stdout).toMatch(/DEPLOYMENT +IMAGE\n.*aaaa0001.* 7 +redis:7, odd.*name\n.*cc000001.* 1 +web:v1\n$/);
   expect(cli.stdout).not.toContain("\u001B");
 });
 

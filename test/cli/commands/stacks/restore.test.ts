@@ -158,6 +158,28 @@ describe("davit stack restore", () => {
     }
   });
 
+  test("the ID of a stack's backup also chooses a volume's part of it", async () => {
+    const { davit, model, ids } = await setUp();
+    const [first] = await ids();
+    const own = model.backup.stacks[0]?.entry?.data.find(({ name }) => name === "shop_db")?.snapshot;
+    model.backUp();
+    await davit(`volume restore shop_db --snapshot ${first} --yes --detach`);
+    const runs = [...model.state.volumeBackup.values()].map(({ run }) => run);
+    expect([first === own, runs]).toMatchObject([false, [{ kind: "restore", snapshot: own }]]);
+  });
+
+  test("after down -v, the printed command deletes the old data", async () => {
+    const { davit, model } = await setUp((version) => shopServices(version));
+    await davit(RESTORE);
+    const { said } = await davit("down -v --yes --detach");
+    const [, command = ""] = /to delete the old data too, run davit (.*)/.exec(said) ?? expect.fail(said);
+    expect([said.includes("stack rm"), (await davit(`${command} --detach`)).code, model.state.volume.size]).toEqual([
+      false,
+      0,
+      0,
+    ]);
+  });
+
   test("it prefers a crash-consistent backup, and names the newer live one", async () => {
     const { davit, model, ids, record } = await setUp();
     model.repository.live.add("shop_db");
@@ -237,6 +259,19 @@ describe.each([
     migration.exitCode = 0;
     const next = await davit(RESTORE);
     expect([next.code, model.nodesOf("shop_web").length], next.said).toEqual([0, 1]);
+  });
+
+  test("if it fails, the printed way back starts the application again", async () => {
+    const { davit, update, migration, model } = await setUp(withMigration(keys));
+    await update("v2");
+    migration.exitCode = 1;
+    const [, way = ""] = /to return to the newer data.*?run: (.*)/.exec((await davit(RESTORE)).said) ?? [];
+    migration.exitCode = 0;
+    for (const command of way.split(" && ")) {
+      const { code, said } = await davit(command.replace("davit ", ""));
+      expect(code, said).toBe(0);
+    }
+    expect(model.nodesOf("shop_web")).toHaveLength(1);
   });
 
   test("in a copy, it runs with davit start, before the application", async () => {

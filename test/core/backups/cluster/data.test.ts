@@ -151,3 +151,13 @@ test("a folder inside one that turns out to be too large is saved by itself", ()
   const { stacks } = cluster.backUp().backup;
   expect(stacks.flatMap(({ entry }) => entry?.data ?? [])).toMatchObject([{ name: "/srv/db", bytes: 7 }]);
 });
+
+test("the VOLUME of a migration's image is left out unless it is included, so its node cannot fail a backup", () => {
+  const depends_on = { migrate: { condition: "service_completed_successfully" } };
+  const model = new BackedUpCluster().compose("shop", {
+    migrate: { image: "stateful:1", restart: "no" },
+    web: { depends_on },
+  });
+  expect(model.data()).toMatchObject([{ name: "shop_migrate:/data", leftOut: "migration" }]);
+  expect(model.data({ include: ["shop_migrate:/data"] })).toMatchObject([{ leftOut: undefined }]);
+});
