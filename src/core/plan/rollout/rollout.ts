@@ -278,10 +278,11 @@ function finishMonitoring(
   const { view } = builder;
   const endMs = (rollout.convergedAtMs ?? rollout.startedAtMs) + monitorPeriodMs(snapshot, rollout, policy);
   if (!view.isDue(endMs)) return;
-  const isUnconfirmed = snapshot.tasks.some(
-    (task) => task.isCurrent && task.isHealthy && task.status?.isMonitored === true && view.isResponding(task),
+  const unconfirmed = snapshot.tasks.filter(
+    (task) => task.isCurrent && task.isHealthy && task.status?.isMonitored === true,
   );
-  if (isUnconfirmed && !view.isDue(endMs + MAX_WAIT_FOR_AGENTS_MS)) return;
+  if (unconfirmed.some((task) => view.awaitsFirstReport(task))) return;
+  if (unconfirmed.some((task) => view.isResponding(task)) && !view.isDue(endMs + MAX_WAIT_FOR_AGENTS_MS)) return;
   // A command waits for the old tasks to stop, and a crash in that time must fail its update.
   if (waitsForOldTasks(view, snapshot, rollout) || rollout.fronts !== undefined) return;
   complete(builder, snapshot, rollout, "completed", "the new version is stable");

@@ -278,6 +278,14 @@ export class ClusterView {
     return nodeId !== undefined && this.#world.presence.get(nodeId) === "ready";
   }
 
+  /** Whether the task's status is from before the coordinator's start, and its agent is about to renew it. */
+  awaitsFirstReport({ record: { nodeId } }: EvaluatedTask): boolean {
+    if (nodeId === undefined || this.#world.connecting?.has(nodeId) !== true) return false;
+    // No record changes when the wait for connecting nodes ends.
+    this.#needsRecheck = true;
+    return true;
+  }
+
   /** False while the node's container engine does not answer. */
   isEngineUp(id: NodeId | undefined): boolean {
     return engineDownCondition(this.#world.state, id) === undefined;

@@ -192,6 +192,20 @@ test.each([
   expect(world.state.rollout.get("web")?.state).toBe(outcome);
 });
 
+test("a coordinator that was away during the monitor time waits for the node before it calls a version stable", () => {
+  const { world, deploy, report } = shop({}, { order: "start-first", monitorMs: 5_000 });
+  deploy("web:v2");
+  report(2, { ...RUNNING, healthy: true, isMonitored: true });
+  world.run(3_000);
+  for (const id of world.state.node.keys()) world.connecting.add(asId(id));
+  world.nowMs += 120_000;
+  world.planUntilIdle();
+  expect(world.state.rollout.get("web")?.state).toBe("watching");
+  world.connecting.clear();
+  world.run(5_000);
+  expect(world.state.rollout.get("web")?.state).toBe("completed");
+});
+
 test("the monitor time of a first version begins again after a crash", () => {
   const world = new WorldModel();
   world.node("n1");
