@@ -46,17 +46,16 @@ export function stackSnapshotsOf(
   const alwaysLive = new Set(
     all.filter((data) => data.volume?.backup?.pause === false || findSaved(setting, data)?.isFile).map(labelOf),
   );
+  const indexes = snapshotsByIndex(listing);
+  const firstRuns = new Map(indexes.flatMap((ids, run) => ids.map((id) => [id, run] as const)).toReversed());
   const groupOf = (ids: readonly string[], entry?: StackEntry, isBeforeUpdate = false): readonly StackSnapshot[] => {
-    // An index also names earlier snapshots that must stay, such as the last full one of data that has shrunk.
-    const sized = (part: ListedSnapshot): ListedSnapshot => ({
+    const parts = newestOfEach(
+      ids.flatMap((id) => own.get(id) ?? []),
+      firstRuns,
+    ).map((part) => ({
       ...optionalField("bytes", entry?.data.find(({ snapshot }) => snapshot === part.id)?.bytes),
       ...part,
-    });
-    const named = ids
-      .flatMap((id) => own.get(id) ?? [])
-      .map(sized)
-      .sort((a, b) => a.atMs - b.atMs);
-    const parts = [...new Map(named.map((one) => [one.label, one])).values()].sort(compareBy(({ label }) => label));
+    }));
     const [first] = parts;
     if (first === undefined) return [];
     const atMs = entry?.atMs ?? Math.min(...parts.map((one) => one.momentMs ?? one.atMs));
@@ -71,7 +70,7 @@ export function stackSnapshotsOf(
   };
   const idsOf = ({ data }: StackEntry): readonly string[] => data.flatMap(({ snapshot }) => snapshot ?? []);
   const runs = distinct([
-    ...snapshotsByIndex(listing).flatMap((ids) => groupOf(ids)),
+    ...indexes.flatMap((ids) => groupOf(ids)),
     ...entriesOf(setting).flatMap((entry) => groupOf(idsOf(entry), entry)),
   ]);
   // The clock of a node may have been ahead, so no run counts as later than the one after it.
@@ -104,6 +103,19 @@ function presentLabelOf({ renamedNodes = [] }: ClusterBackup, { label, atMs }: L
   const [node = "", ...path] = label.split(":");
   const renamings = path.length === 0 ? [] : renamedNodes.filter((one) => atMs < one.atMs);
   return [renamings.reduce((name, { names }) => new Map(names).get(name) ?? name, node), ...path].join(":");
+}
+
+/**
+ * An index also names earlier snapshots that must stay, such as the last full one of data that has shrunk. A clock may
+ * have been wrong, so the newest is that of the latest run, or else the one that the index names first.
+ */
+function newestOfEach(
+  named: readonly ListedSnapshot[],
+  firstRuns: ReadonlyMap<string, number>,
+): readonly ListedSnapshot[] {
+  const runOf = ({ id }: ListedSnapshot): number => firstRuns.get(id) ?? 0;
+  const oldestFirst = named.toReversed().sort((a, b) => runOf(a) - runOf(b));
+  return [...new Map(oldestFirst.map((one) => [one.label, one])).values()].sort(compareBy(({ label }) => label));
 }
 
 /** A stack whose backup has failed keeps its entry, so several indexes name the same snapshots. */

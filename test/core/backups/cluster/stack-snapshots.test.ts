@@ -36,8 +36,10 @@ test("a snapshot of another stack, of another node or of a run that did not end 
   expect(idsIn([...listingOf(run), db(2)])).toEqual(["f,db1"]);
 });
 
-test("an earlier snapshot that an index holds is no part of that index's backup", () => {
-  expect(idsIn(listingOf([db(1)], [db(2), db(1)]))).toEqual(["db1", "db2"]);
+test("an earlier snapshot that an index holds is no part of that index's backup, whatever its time says", () => {
+  const [ahead, later] = [db(9), db(2)];
+  expect(idsIn(listingOf([ahead], [ahead, later]))).toEqual(["db9", "db2"]);
+  expect(idsIn(listingOf([later, ahead]))).toEqual(["db2"]);
 });
 
 test("the last run is the newest backup, even if a node's clock was ahead before", () => {
