@@ -55,9 +55,9 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a restore fills the holes of sparse files",
-    in: "sparseFlagsOf",
-    find: '["--sparse"]',
-    replace: "[]",
+    in: "restoreFlagsOf",
+    find: '["--sparse", ',
+    replace: "[",
     test: {
       file: "test/coordinator/volumes/clients/restic-restore.test.ts",
       title: "a sparse file that is larger than the disk",

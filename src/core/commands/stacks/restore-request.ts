@@ -105,6 +105,7 @@ function requireDeployment(state: State, stack: string): number {
 export function requireClusterBackup(state: State, stack: string): ClusterBackup {
   const setting = clusterBackupOf(state);
   if (setting !== undefined) return setting;
+  requireDeployment(state, stack);
   throw new DavitError("conflict", `${stack} has no backups as a whole, because the cluster is not backed up`, {
     hint: "`davit backup --to PLACE` begins them. `davit volume snapshots VOLUME` lists a volume's own backups",
   });
