@@ -50,7 +50,8 @@ describe("davit deploy", () => {
     const env = { PATH: `${cwd}:${process.env["PATH"] ?? ""}`, HOME: cwd, DB: SECRET_VALUE };
     const cli = new Harness({ client, cwd, env });
     expect(await cli.run("deploy", "--detach"), cli.stderr).toBe(0);
-    expect(seen).toEqual([value]);
+    // The first is the Compose file, which the deployment keeps.
+    expect(seen).toEqual([expect.not.stringContaining(SECRET_VALUE), value]);
     expect(cli.stdout).toContain("+ secret shop_db");
     expect(cli.screen).not.toContain(SECRET_VALUE);
   });
