@@ -208,6 +208,8 @@ test("the overview names the data without a backup, and each stack shows its las
 test("a stack's page lists its backups, and restores the chosen one with all its data", async () => {
   const { page, main, client, backend } = await openShop();
   const { clusterRepository: repository } = backend;
+  await deploy(client, composeStack("wiki", { app: on("n1", "data:/wiki") }));
+  backend.run(10_000);
   repository.createVolumes();
   await client("PATCH /v1/cluster-backup", { body: { repository: "/mnt/nas" } });
   for (const _ of [1, 2]) {
@@ -215,19 +217,20 @@ test("a stack's page lists its backups, and restores the chosen one with all its
     repository.work();
     backend.run(1_000);
   }
-  const [older] = await client("GET /v1/stacks/{name}/snapshots", { name: "shop" });
-  await navigate(page, "stacks/shop/backups");
+  const [older] = await client("GET /v1/stacks/{name}/snapshots", { name: "wiki" });
+  await navigate(page, "stacks/wiki/backups");
   const row = page.getByRole("row", { name: older?.id ?? expect.fail("there is no backup") });
   await row.getByRole("button", { name: "Restore" }).click();
-  await expectText(page.getByRole("dialog"), /kept as old data.*The backup from .* replaces shop_data/);
+  await expectText(page.getByRole("dialog"), /kept as old data.*The backup from .* replaces wiki_data/);
   await page.getByRole("dialog").getByRole("button", { name: "Restore" }).click();
   await expectText(page.getByLabel("Last restore"), new RegExp(`Backup ${older?.id} .*Nothing is stopped yet`));
   for (let second = 0; second < 30; second++) {
     repository.workOnRollbacks();
     backend.run(1_000);
   }
-  await client("POST /v1/cluster-backup/runs", { body: {} });
-  await expectText(main, /The data is back\..*kept as shop_data\.replaced-/);
+  // The fake changes the records without a commit, so the page gets an event only from another change.
+  await deploy(client, composeStack("blog", { app: {} }));
+  await expectText(main, /The data is back\..*kept as wiki_data\.replaced-/);
 });
 
 test("a finished migration is not a missing task", async () => {
