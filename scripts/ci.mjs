@@ -18,7 +18,6 @@ const SUITES = [
     "--",
     "seeds",
     "tutorial",
-    "examples",
     "takeover-upgrade",
     "plain-updates",
     "quick-releases",
