@@ -48,6 +48,8 @@ export type TaskAssignment = {
   readonly isOneOff?: true;
   /** Set if a confined token covers the stack or wrote this version. The agent applies limits to a stranger's code. */
   readonly isConfined?: true;
+  /** Set if the task's stack sleeps as a whole: after this time without traffic, the agent freezes all its tasks. */
+  readonly stackIdleMs?: number;
   readonly container: ContainerSpec;
   /**
    * The image name and pull policy as the user specified them. Set only if davit has added a digest to

@@ -29,6 +29,8 @@ export const FIRST_PROTOCOL = {
   partialChecks: 12,
   /** The coordinator keeps the Compose file of a deployment, and agents export a moment that they hold. */
   stackExports: 12,
+  /** Agents freeze a whole stack while it is idle. */
+  sleepingStacks: 12,
 } as const;
 
 export type Feature = keyof typeof FIRST_PROTOCOL;

@@ -610,6 +610,10 @@ export type NodeStatus = {
   readonly networkError?: string;
   readonly ingressFault?: IngressFault;
   readonly growth?: NodeGrowth;
+  /** The stacks whose tasks are frozen here, because they are idle. Sorted, and absent if there are none. */
+  readonly sleepingStacks?: readonly string[];
+  /** Why the node has no swap and cannot get davit's. Its sleeping stacks then stay in memory. */
+  readonly swapProblem?: string;
   /**
    * The state of the watchdog, which stops tasks whose lease has expired. `problem` says why the watchdog does not
    * work. `isTesting` is set while the agent's first test of it runs. Absent if the agent is too old for a watchdog.
