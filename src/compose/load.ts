@@ -4,6 +4,7 @@
 import { posix } from "node:path";
 import { MAX_COMPOSE_FILE_BYTES } from "#contract/base/constants.ts";
 import { MAX_SERVICES } from "#core/commands/checks/check-spec.ts";
+import { withStackIdle } from "#core/model/scale.ts";
 import type { NextRunTime } from "#core/model/services/job.ts";
 import type { NetworkSpec, ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import { isStackName, STACK_NAME_RULE } from "#core/model/services/stack-name.ts";
@@ -36,6 +37,7 @@ import { withSnapshots } from "./x-davit/function-data.ts";
 import { withFunctionDefaults } from "./x-davit/function-defaults.ts";
 import { type FindBundle, withFunctions } from "./x-davit/function.ts";
 import { withProgramImage } from "./x-davit/program.ts";
+import { readStackIdleMs } from "./x-davit/scale.ts";
 
 export type LoadInput = {
   /** In the order of the -f options. Later files override earlier ones. */
@@ -263,9 +265,10 @@ function readStack(
   const allSpecs = withFunctions({ ...context, findBundle, merged, secretFiles }, services, activeServices);
   if (reader.problems.length === 0) warnOfUnusedDeviceKeys(reader, merged, localMounts.devices, localMounts.volumes);
   const nonFolderVolumes = declaredVolumes.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));
+  const stackIdleMs = readStackIdleMs(reader, mapAt(merged, "x-davit"));
   const stack = {
     name,
-    services: allSpecs,
+    services: allSpecs.map((spec) => withStackIdle(spec, stackIdleMs)),
     volumes: [...withSnapshots(nonFolderVolumes, allSpecs), ...localMounts.volumes, ...anonymousVolumes.volumes],
     networks: neededNetworks([...new Set(networks.values())], services, name),
     ...(configs.usedConfigs.length === 0 ? {} : { configs: configs.usedConfigs }),

@@ -32,6 +32,12 @@ export function addEndpointNotes({ spec, addNote }: ServiceContext): void {
       "use an autoscaler that can scale to zero",
     );
   }
+  if (spec.template.sleepsWithStack)
+    addNote(
+      "x-davit.idle",
+      `${spec.stackIdleMs} ms: Kubernetes does not freeze an idle stack, so its pods keep running`,
+      "plan memory for all pods, or use an autoscaler that can scale to zero",
+    );
   for (const { name, service } of spec.links ?? [])
     addNote(
       "links",

@@ -243,6 +243,7 @@ const SERVICE: Complete<ServiceSpec> = {
     settleMs: 4_000,
     onLeaseLost: "stop",
     leaseMs: 30_000,
+    sleepsWithStack: true,
   },
   update: UPDATE,
   rollback: {
@@ -256,6 +257,7 @@ const SERVICE: Complete<ServiceSpec> = {
   },
   ingress: [FULL_ROUTE],
   replaceAfterMs: 90_000,
+  stackIdleMs: 600_000,
   unpinned: ["/cache"],
 };
 

@@ -1,8 +1,8 @@
 // Reads `x-davit.scale`, which sets two things: how a service scales down when it is idle, and, with `max`, how its
-// number of replicas follows its load.
+// number of replicas follows its load. Also reads the top-level `x-davit.idle`, with which the whole stack sleeps.
 
 import { optionalField } from "#core/base/optional-field.ts";
-import { clampToBounds, MIN_IDLE_MS } from "#core/model/scale.ts";
+import { clampToBounds, MAX_STACK_IDLE_MS, MIN_IDLE_MS } from "#core/model/scale.ts";
 import type { AutoscaleSpec, ScaleSpec, ServiceMode, ServiceSpec } from "#core/model/services/service-spec.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { type KeyTable, keyRow } from "../values/key-row.ts";
@@ -13,6 +13,10 @@ const DEFAULT_IDLE_MS = 300_000;
 const COUNT_RANGE = { min: 0, max: 10_000, integerOnly: true } as const;
 
 export const SCALE_KEYS: KeyTable = {
+  "x-davit.idle": keyRow(
+    "davit",
+    "[the whole stack sleeps](network.md#sleeping-stacks) after this time without traffic; from 10s to 168h",
+  ),
   [SCALE_PATH]: keyRow("davit", "an idle service keeps only 'min' tasks, until the next connection"),
   [`${SCALE_PATH}.min`]: keyRow("davit", "default: 0; with max, but neither idle nor sleep: 1"),
   [`${SCALE_PATH}.idle`]: keyRow("davit", "time without connections; default: 5m, minimum: 10s"),
@@ -66,6 +70,15 @@ export function readScale(
       `allows ${clampToBounds(autoscale, 0)} to ${autoscale.max} replicas, but the service starts with ${mode.replicas}: remove its number of replicas`,
     );
   return { ...idleFields, autoscale, mode: { kind: "replicated", replicas } };
+}
+
+/** Returns the time after which the whole stack sleeps. `extension` is the top-level `x-davit` section. */
+export function readStackIdleMs(reader: ComposeReader, extension: MapNode | undefined): number | undefined {
+  const node = get(extension, "idle");
+  const idleMs = reader.duration(node, "x-davit.idle");
+  if (node === undefined || idleMs === undefined) return undefined;
+  if (idleMs >= MIN_IDLE_MS && idleMs <= MAX_STACK_IDLE_MS) return idleMs;
+  return reader.reportProblem(node.at, "x-davit.idle", "must be from 10s to 168h");
 }
 
 function readIdleSettings(

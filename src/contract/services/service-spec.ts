@@ -157,6 +157,11 @@ const templateSchema = z.strictObject({
    * `onLeaseLost: stop`.
    */
   leaseMs: optional(durationMs),
+  /**
+   * Set if and only if the service has `stackIdleMs`. The task is then frozen together with its stack, and runs on the
+   * stack's node.
+   */
+  sleepsWithStack: optional(z.literal(true)),
 });
 export type TaskTemplate = Infer<typeof templateSchema>;
 
@@ -308,6 +313,11 @@ export const serviceSpecSchema = z
     hasDefaultRestart: optional(z.boolean()),
     /** Scale down while the service is idle. If absent, all replicas always run. */
     scale: optional(scaleSpecSchema),
+    /**
+     * The whole stack sleeps after this long without traffic, from 10 s to 7 days. Not part of the template, so another
+     * time replaces no task.
+     */
+    stackIdleMs: optional(durationMs),
     /**
      * If set, `mode.replicas` applies only when the service is created. A later deployment keeps the current number of
      * replicas, unless that number is outside `min` and `max`.

@@ -3,6 +3,7 @@
 
 import type { NodeId } from "../base/ids.ts";
 import { invariant } from "../base/invariant.ts";
+import { optionalField } from "../base/optional-field.ts";
 import { ownValue } from "../base/own-value.ts";
 import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
 import { deploymentsByStack, type History } from "../facts/cluster/deployments.ts";
@@ -102,7 +103,7 @@ export function taskAssignment(
     taskId: task.id,
     serviceId: task.serviceId,
     serviceName: spec.name,
-    ...(spec.stack === undefined ? {} : { stack: spec.stack }),
+    ...stackFieldsOf(state, task, spec),
     slot: task.slot,
     ...(task.run === undefined ? {} : { run: task.run }),
     specVersion: task.specVersion,
@@ -139,6 +140,16 @@ export function taskAssignment(
     volumes: volumesOf(state, task, task.nodeId, template),
     ...(task.imageVolumes && { imageVolumes: task.imageVolumes }),
   };
+}
+
+/** A new time reaches running tasks. Whether a task sleeps at all never changes, because its container differs. */
+function stackFieldsOf(
+  state: State,
+  task: Task,
+  { stack, stackIdleMs }: ServiceSpec,
+): Pick<TaskAssignment, "stack" | "stackIdleMs"> {
+  if (stack === undefined || stackIdleMs === undefined) return optionalField("stack", stack);
+  return { stack, stackIdleMs: routedVersionOf(state, task)?.spec.stackIdleMs ?? stackIdleMs };
 }
 
 /** Nearly all requests end within this time, and the held ones wait for it. */

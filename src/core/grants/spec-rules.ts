@@ -159,6 +159,7 @@ const templateRule = fields<TaskTemplate>({
   networks: each(fields({ network: own("network"), aliases: each(dnsNameRule) })),
   settleMs: "allowed",
   onLeaseLost: "allowed",
+  sleepsWithStack: "allowed",
   leaseMs: "allowed",
 });
 
@@ -277,6 +278,7 @@ export const serviceRule = fields<ServiceSpec>({
   rollback: policyRule,
   ingress: each(routeRule),
   replaceAfterMs: "allowed",
+  stackIdleMs: "allowed",
   unpinned: "allowed",
   automatic: "allowed",
   hasDefaultRestart: "allowed",

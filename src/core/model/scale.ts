@@ -4,6 +4,8 @@ import type { Service } from "./records.ts";
 import type { AutoscaleSpec, ServiceMode, ServiceSpec, TaskTemplate } from "./services/service-spec.ts";
 
 export const MIN_IDLE_MS = 10_000;
+/** A week. A stack that waits longer would hardly ever sleep, so the unit is probably wrong. */
+export const MAX_STACK_IDLE_MS = 604_800_000;
 /** The maximum number of ports that can wake a service. Every agent keeps a listener for each such port. */
 export const MAX_WAKE_PORTS = 20;
 
@@ -31,6 +33,12 @@ export function withoutIdleReplicas<Kind extends Pick<Service, "idleReplicas">>(
   ...rest
 }: Kind): Omit<Kind, "idleReplicas"> {
   return rest;
+}
+
+/** Returns the service as a part of a stack that sleeps after `stackIdleMs`. Without a time, it is unchanged. */
+export function withStackIdle(spec: ServiceSpec, stackIdleMs: number | undefined): ServiceSpec {
+  if (stackIdleMs === undefined) return spec;
+  return { ...spec, stackIdleMs, template: { ...spec.template, sleepsWithStack: true } };
 }
 
 /** Limits a number of replicas to the range that an autoscaled service may have while it is not scaled to zero. */

@@ -52,7 +52,11 @@ export function reconstructSpec(reportedVersion: ReportedVersion): ServiceSpec {
   const ingressField = ingress === undefined ? {} : { ingress: ingress.routes };
   const imageCheckField = optionalField("imageCheck", assignment.imageCheck);
   const template = reconstructTemplate(reportedVersion);
-  if (backupSpec !== undefined) return { ...backupSpec, ...imageCheckField, ...ingressField, template };
+  const idleField = optionalField("stackIdleMs", assignment.stackIdleMs);
+  if (backupSpec !== undefined) {
+    const { stackIdleMs: _earlierIdleMs, ...earlier } = backupSpec;
+    return { ...earlier, ...imageCheckField, ...ingressField, ...idleField, template };
+  }
   return {
     name: assignment.serviceName,
     ...optionalField("stack", assignment.stack),
@@ -63,6 +67,7 @@ export function reconstructSpec(reportedVersion: ReportedVersion): ServiceSpec {
     ...imageCheckField,
     ...endpointSpecOf(routes),
     ...ingressField,
+    ...idleField,
     update: DEFAULT_UPDATE_POLICY,
     rollback: DEFAULT_UPDATE_POLICY,
   };
@@ -95,6 +100,7 @@ function reconstructTemplate({ tasks, nodeIds, backupSpec, routes }: ReportedVer
     networks: routes?.networks ?? backupTemplate?.networks ?? [],
     settleMs,
     ...(leaseMs === undefined ? { onLeaseLost: "keep" } : { onLeaseLost: "stop", leaseMs }),
+    ...(assignment.stackIdleMs !== undefined && { sleepsWithStack: true }),
   };
 }
 

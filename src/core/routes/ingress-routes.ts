@@ -31,7 +31,8 @@ export function certificateSectionKey(name: string): string {
 /**
  * Returns a service's ingress section, or undefined if it has no ingress routes. A removed service has none, because
  * another service may take over its host names immediately. `sleepsLightly` means that the last task of an idle service
- * is paused instead of stopped (`sleep: light`). `leaving` are the services that have left their stack's file.
+ * is paused instead of stopped (`sleep: light`), or that its whole stack sleeps. `leaving` are the services that have
+ * left their stack's file.
  */
 export function buildIngressSection(
   state: State,
@@ -48,7 +49,7 @@ export function buildIngressSection(
   const allowed = spec.ingress.filter(({ host }) => host !== dashboardOf(state)?.host);
   const withheld = withheldRoutesOf(state, service, leaving);
   const routes = allowed.filter((route) => !withheld.has(routeKey(route))).map(withSupportedErrorPages);
-  const sleepsLightly = spec.scale?.sleep === "light";
+  const sleepsLightly = spec.scale?.sleep === "light" || spec.stackIdleMs !== undefined;
   const gap = plannedGapOf(state, service, tasks);
   const earlierPorts = earlierPortsOf(state, service, tasks);
   return {

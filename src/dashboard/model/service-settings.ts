@@ -61,6 +61,7 @@ const templateSettings = describeFields<specs.TaskTemplate>({
   ),
   onLeaseLost: describeConverted("x-davit.on_lease_lost", (action) => (action === "keep" ? undefined : action)),
   leaseMs: describeConverted("x-davit.lease", formatComposeDuration),
+  sleepsWithStack: omitted,
 });
 
 const jobSettings = describeFields<specs.JobSpec>({
@@ -114,6 +115,7 @@ const specSettings = describeFields<specs.ServiceSpec>({
     idle: formatComposeDuration(idleMs),
     sleep,
   })),
+  stackIdleMs: describeConverted("x-davit.idle", formatComposeDuration),
   autoscale: describeConverted("x-davit.scale", ({ min, max, cpuCores, requestsPerSecond }) => ({
     min,
     max,

@@ -59,6 +59,7 @@ function redactSpec(spec: ServiceSpec, keyed: KeyedHash): ServiceSpec {
     rollback: "shown",
     ingress: (routes) => routes.map(redactRoute),
     replaceAfterMs: "shown",
+    stackIdleMs: "shown",
     unpinned: "shown",
     automatic: "shown",
     hasDefaultRestart: "shown",
@@ -79,6 +80,7 @@ function redactTemplate(template: TaskTemplate, keyed: KeyedHash): TaskTemplate 
     networks: "shown",
     settleMs: "shown",
     onLeaseLost: "shown",
+    sleepsWithStack: "shown",
     leaseMs: "shown",
   });
 }

@@ -55,6 +55,10 @@ const DESCRIBERS: readonly { readonly path: string; readonly describe: (before: 
     { path: "template.health", describe: () => "health check" },
     { path: "template.restart", describe: () => "restart policy" },
     { path: "template.networks", describe: () => "networks" },
+    {
+      path: "template.sleepsWithStack",
+      describe: (_before, after) => `new containers that ${after === true ? "can" : "do not"} sleep with the stack`,
+    },
     { path: "template", describe: () => "" },
     { path: "imageCheck", describe: () => "timing of the image's health check" },
     { path: "exposed", describe: () => "exposed ports that new tasks wait for" },
@@ -68,6 +72,7 @@ const DESCRIBERS: readonly { readonly path: string; readonly describe: (before: 
       describe: (before, after) => `update strategy ${formatStrategy(before)} → ${formatStrategy(after)}`,
     },
     { path: "ingress", describe: (before, after) => describeIngressChanges(before, after) },
+    { path: "stackIdleMs", describe: (before, after) => `x-davit.idle ${formatIdle(before)} → ${formatIdle(after)}` },
     { path: "scale", describe: () => "scale-down when idle" },
     {
       path: "autoscale",
@@ -261,6 +266,10 @@ export function formatPorts(value: unknown): string {
         `${hostIp === undefined ? "" : `${withBrackets(hostIp)}:`}${from === to ? from : `${from}-${to}`}:${target}/${protocol}`,
     )
     .join(" ");
+}
+
+function formatIdle(value: unknown): string {
+  return typeof value === "number" ? formatRoundedDuration(value) : "none";
 }
 
 function formatDrain(value: unknown): string {

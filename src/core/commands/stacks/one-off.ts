@@ -9,6 +9,7 @@ import { currentVersion } from "../../facts/services/current-version.ts";
 import { mainServiceOf } from "../../facts/services/sidecars.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
 import type { Service } from "../../model/records.ts";
+import { withStackIdle } from "../../model/scale.ts";
 import { oneOffName } from "../../model/services/one-off-name.ts";
 import { isProgram } from "../../model/services/program.ts";
 import type { ContainerSpec, ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
@@ -94,7 +95,7 @@ function copyService(
       );
     const id = context.newId<"service">();
     const name = oneOffName(sourceSpec.name, id);
-    const spec = oneOffSpec(name, sourceSpec, options);
+    const spec = withStackIdle(oneOffSpec(name, sourceSpec, options), sourceSpec.stackIdleMs);
     checkService(`run ${sourceSpec.name}`, spec, context);
     const changeSet = new ChangeSet();
     const record = changeSet.create("service", {
