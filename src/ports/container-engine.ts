@@ -68,6 +68,8 @@ export type EngineContainer = {
   readonly engineHealth?: EngineHealth;
   /** The command and the times of that check. */
   readonly engineCheck?: EngineCheck;
+  /** The image's HEALTHCHECK, if the agent must run it in Docker's place. */
+  readonly adoptedCheck?: HealthSpec;
   readonly tty?: boolean;
   /** The host path of the log. Set only if Docker's json-file driver writes the log and does not compress it. */
   readonly logPath?: string;
@@ -144,6 +146,8 @@ export type EngineImage = {
   readonly layers?: readonly string[];
   /** The image has a HEALTHCHECK of its own. */
   readonly hasHealthCheck: boolean;
+  /** The command and the times of that HEALTHCHECK. Set only by `inspectImage`. */
+  readonly check?: EngineCheck;
   /** The intervals of that HEALTHCHECK, or 0 for Docker's defaults. Set only by `inspectImage`. */
   readonly healthIntervals?: { readonly intervalMs: number; readonly startIntervalMs: number };
 };

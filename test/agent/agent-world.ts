@@ -20,7 +20,7 @@ import { bridgeOptions } from "#workers/agent/engine/bridge-options.ts";
 import type { ListeningSocket } from "#workers/agent/host/listening.ts";
 import type { PeerDeps } from "#workers/agent/peers/peers.ts";
 import { IssuerKeys } from "#workers/agent/session/issuer.ts";
-import type { Freezer } from "#workers/agent/sleep/light-sleep.ts";
+import type { Freezer } from "#workers/agent/sleep/freezer.ts";
 import { createCipher } from "#workers/agent/state/secret-key.ts";
 import type { DataChecks } from "#workers/agent/tasks/data-check.ts";
 import type { LogStore } from "#workers/agent/tasks/log-saver.ts";

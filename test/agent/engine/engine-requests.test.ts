@@ -7,7 +7,7 @@ import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 import type { HostPathsByTarget } from "#ports/container-engine.ts";
 import { describeUnsupportedOptions, renderCreateBody } from "#workers/agent/engine/create-body.ts";
 import { classifyError, negotiatedVersion } from "#workers/agent/engine/http-client.ts";
-import { withMinimumIntervals } from "#workers/agent/engine/image-health.ts";
+import { readAdoptedCheck, withCheckAdopted, withMinimumIntervals } from "#workers/agent/engine/image-health.ts";
 import { splitReference } from "#workers/agent/engine/image-reference.ts";
 import { readContainer, readImage } from "#workers/agent/engine/wire.ts";
 import { taskAssignmentOf } from "../agent-world.ts";
@@ -35,6 +35,22 @@ describe("the request that creates a container", () => {
     expect(overridesFor({ Interval: 1e6, StartInterval: 99e6 })).toEqual({ Interval: 100e6, StartInterval: 100e6 });
     expect(overridesFor({ Interval: 100e6 })).toBeUndefined();
     expect(overridesFor({ Interval: 1e6 }, { imageCheck: ["intervalMs"] })).toEqual({ Interval: 5e9 });
+  });
+
+  test("in a stack that sleeps, Docker gets no HEALTHCHECK, and a label has the image's check with the service's times", () => {
+    const health = { ...taskAssignmentOf(1).health, probe: { kind: "image" }, intervalMs: 5_000 } as const;
+    const Healthcheck = { Test: ["CMD-SHELL", "ping"], Interval: 9e9, Retries: 7 };
+    const { check } = readImage({ Id: "sha256:1", Config: { Healthcheck } });
+    const create = (changes: Partial<TaskAssignment>) => {
+      const task = taskAssignmentOf(1, { health, imageCheck: ["intervalMs"], ...changes });
+      const request = withCheckAdopted({ name: "web.1", labels: {}, task, network: "davit0" }, check);
+      return [bodyOf(request.task)["Healthcheck"], readAdoptedCheck(request.labels)];
+    };
+    expect(create({})).toEqual([{ Interval: 5e9 }, undefined]);
+    expect(create({ stackIdleMs: 10_000 })).toMatchObject([
+      { Test: ["NONE"] },
+      { probe: { kind: "command", argv: ["/bin/sh", "-c", "ping"] }, intervalMs: 5_000, timeoutMs: 30_000, retries: 7 },
+    ]);
   });
 
   test("a container is created with the task's address, limited log size, no restart policy and, by default, no init process", () => {

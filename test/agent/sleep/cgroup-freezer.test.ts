@@ -22,12 +22,12 @@ test("a cgroup counts as frozen only when the kernel has stopped its last proces
 test("the wait for a process that never stops ends with the pause", async () => {
   const ending = new AbortController();
   await freezeAndWait({ sleep: async () => ending.abort() }, path, ending.signal);
-  expect(thaw(path)).toBe("thawed");
+  expect(thaw(path)).toBe("was_frozen");
 });
 
 test("thawing tells if the cgroup was thawed or removed meanwhile, or cannot be written", () => {
   writeFileSync(path, "1\n");
-  expect(thaw(path)).toBe("thawed");
+  expect(thaw(path)).toBe("was_frozen");
   expect(thaw(path)).toBe("was_not_frozen");
   expect(thaw(join(folder, "removed/cgroup.freeze"))).toBe("was_not_frozen");
   expect(thaw(folder)).toBe("failed");

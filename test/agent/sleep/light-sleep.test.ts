@@ -3,47 +3,14 @@
 import { expect, test } from "vitest";
 import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { FakeFreezer } from "#test/fakes/fake-freezer.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
 import { template } from "#test/fakes/world-model.ts";
-import { type Freezer, LightSleep, type RunningContainer } from "#workers/agent/sleep/light-sleep.ts";
+import { LightSleep } from "#workers/agent/sleep/light-sleep.ts";
 import { AgentWorld, taskAssignmentOf, taskId } from "../agent-world.ts";
 
 const HEALTH = { ...template().health, probe: { kind: "http", port: 80, path: "/" }, intervalMs: 1_000 } as const;
 const TASK = taskAssignmentOf(1, { health: HEALTH });
-
-class FakeFreezer implements Freezer {
-  readonly frozen = new Set<string>();
-  readonly watches = new Set<() => void>();
-  hasClient = false;
-  /** Runs while a watch is being set up. */
-  beforeWatch: () => void = () => undefined;
-
-  hasClients(): boolean {
-    return this.hasClient;
-  }
-
-  async watchConnections(_container: RunningContainer, onConnection: () => void): Promise<() => void> {
-    this.beforeWatch();
-    this.watches.add(onConnection);
-    return () => void this.watches.delete(onConnection);
-  }
-
-  freeze({ id }: RunningContainer): void {
-    this.frozen.add(id);
-  }
-
-  thaw({ id }: RunningContainer): void {
-    this.frozen.delete(id);
-  }
-
-  thawLeftovers(): void {
-    this.frozen.clear();
-  }
-
-  connect(): void {
-    for (const onConnection of this.watches) onConnection();
-  }
-}
 
 function routes(isFrozen: boolean) {
   const names = { serviceId: TASK.serviceId, name: "web", shortName: "web" };
@@ -87,9 +54,12 @@ test("a task that was woken stays awake without a coordinator, reports it, and s
     clock,
     log: silentLog,
     tasks: () => [TASK],
+    runs: () => new Map(),
+    onChange: () => undefined,
     readyContainerOf: () => ({ id: "c1", pid: 1, address: TASK.address }),
     reportWoken: (ids) => void reports.push(...ids),
   });
+  sleep.setEngineRunning(true);
   sleep.start(routes(true));
   await clock.advance(5_000);
   freezer.connect();
@@ -103,10 +73,10 @@ test("a task that was woken stays awake without a coordinator, reports it, and s
 
 test("a task is not frozen while it has a client, even one that connects just before the watch begins", async () => {
   const freezer = new FakeFreezer();
-  freezer.beforeWatch = () => void (freezer.hasClient = true);
+  freezer.beforeWatch = () => void (freezer.clients = ["192.0.2.1"]);
   const { world } = await sleepingAgent(freezer);
   expect([freezer.frozen.size, freezer.watches.size]).toEqual([0, 0]);
-  [freezer.beforeWatch, freezer.hasClient] = [() => undefined, false];
+  [freezer.beforeWatch, freezer.clients] = [() => undefined, []];
   await world.clock.advance(5_000);
   expect(freezer.frozen.size).toBe(1);
 });

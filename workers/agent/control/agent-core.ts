@@ -4,6 +4,7 @@
 
 import { deepEqual } from "#core/base/canonical.ts";
 import { reasonOf } from "#core/base/errors.ts";
+import type { ServiceId } from "#core/base/ids.ts";
 import { edgeSiteOf } from "#core/mesh/paths.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { STATE_BACKUPS_FOLDER } from "#core/model/cluster/state-backup.ts";
@@ -33,7 +34,10 @@ import { type IssuerKeys, CoordinatorClock } from "../session/issuer.ts";
 import { LeaseStore } from "../session/lease-store.ts";
 import type { AgentStream, OpenSession, SharedSessionState } from "../session/shared.ts";
 import { createVoteStore } from "../session/witness.ts";
-import { type Freezer, LightSleep, type RunningContainer } from "../sleep/light-sleep.ts";
+import type { Freezer } from "../sleep/freezer.ts";
+import { LightSleep } from "../sleep/light-sleep.ts";
+import type { RunningContainer } from "../sleep/sleep-groups.ts";
+import { StackQueue } from "../sleep/stack-queue.ts";
 import { AssignmentStore } from "../state/assignment-store.ts";
 import { ConfigStore } from "../state/config-store.ts";
 import { ImagePushStore } from "../state/image-push-store.ts";
@@ -104,6 +108,7 @@ export class AgentCore implements SharedSessionState {
   readonly #secrets: SecretStore;
   readonly #nodeStart: NodeStart;
   readonly #fence: TaskFence;
+  readonly #stackQueue: StackQueue;
   readonly #reconciler: Reconciler;
   readonly #engineWatch: EngineWatch;
   readonly #outage: EngineOutageMonitor;
@@ -149,6 +154,7 @@ export class AgentCore implements SharedSessionState {
       confirmedBootMs: () => this.lease.confirmedBootMs,
     });
     this.lightSleep = ports.freezer && this.#createLightSleep(ports.freezer);
+    this.#stackQueue = new StackQueue(ports, () => this.assignments.tasks);
     this.pauses = new Pauses(ports.clock, ports.log, (remainingMs) => this.sendFrame({ type: "pause", remainingMs }));
     this.#reconciler = this.#createReconciler(ports, identity);
     this.#outage = this.#createOutage(ports);
@@ -196,6 +202,7 @@ export class AgentCore implements SharedSessionState {
       routesOf: (service) => serviceRoutesOf(this.routes.sections, service),
       readinessOf: (endpoint) => this.#peers?.readinessOf(endpoint) ?? "ready",
       nodeStart: this.#nodeStart,
+      stackQueue: this.#stackQueue,
       fence: this.#fence,
       onEngineLost: (reason) => this.#engineWatch.reconnect(reason),
       onStatuses: (changed, removed) => this.#session?.reportTaskChanges(changed, removed),
@@ -229,7 +236,9 @@ export class AgentCore implements SharedSessionState {
       clock: this.clock,
       log: this.log,
       tasks: () => this.assignments.tasks.values(),
+      runs: () => this.runs.all,
       readyContainerOf: (task) => this.readyContainerOf(task),
+      onChange: () => this.sendNodeReport(),
       reportWoken: (waiting) => this.sendFrame({ type: "activity", waiting, active: [] }),
     });
   }
@@ -346,12 +355,19 @@ export class AgentCore implements SharedSessionState {
         // After a restart, Docker may have recreated its own firewall rules in front of davit's.
         if (wasUnavailable) this.#network.recheck();
         this.#guards?.start();
+        this.lightSleep?.setEngineRunning(true);
         this.#reconciler.resume();
         this.#outage.recordRecovery();
       },
-      onEvent: (event) => this.pauses.recordEvent(event),
+      onEvent: (event) => {
+        this.pauses.recordEvent(event);
+        this.lightSleep?.recordEvent(event);
+      },
       onFailure: (error) => this.#outage.recordFailure(error),
-      pause: () => this.#reconciler.pause(),
+      pause: () => {
+        this.#reconciler.pause();
+        this.lightSleep?.setEngineRunning(false);
+      },
       wake: () => this.#reconciler.wake(),
     };
   }
@@ -381,7 +397,10 @@ export class AgentCore implements SharedSessionState {
    */
   async run(signal: AbortSignal): Promise<void> {
     this.#ports.activity?.start(
-      (waiting, active) => this.sendFrame({ type: "activity", waiting, active }),
+      (waiting, active) => {
+        this.onServicesRequested(waiting);
+        this.sendFrame({ type: "activity", waiting, active });
+      },
       () => this.#network.wake(),
       () => this.#runningFunctions(),
     );
@@ -392,6 +411,7 @@ export class AgentCore implements SharedSessionState {
     this.#ports.watchdog.start(() => this.#onWatchdogChanged());
     await this.#engineWatch.run(signal);
     this.lightSleep?.stop();
+    if (this.isShuttingDown) await this.#stackQueue.stopForShutdown(this.#ports.engine, this.engineView.containers);
     this.#conditions?.stop();
     this.#guards?.stop();
     this.#ports.watchdog.stop();
@@ -457,6 +477,11 @@ export class AgentCore implements SharedSessionState {
   setEvictedImages(imageIds: ReadonlySet<string>): void {
     this.engineView.evictedImageIds = imageIds;
     this.#reconciler.wake();
+  }
+
+  /** Connections are waiting for these services, so their stacks start first. */
+  onServicesRequested(serviceIds: readonly ServiceId[]): void {
+    if (this.#stackQueue.request(serviceIds)) this.#reconciler.wake();
   }
 
   onClusterPause(remainingMs: number): void {
@@ -540,6 +565,7 @@ export class AgentCore implements SharedSessionState {
       ...hostFacts,
       watchdog,
       ...this.#guards?.facts,
+      ...this.lightSleep?.facts,
       ...(this.#conditions?.mergeWith(this.#outage.facts) ?? this.#outage.facts),
     };
     return { ...facts, ...this.#networkFacts() };

@@ -13,7 +13,7 @@ import type { ServiceActivityReporter } from "../network/activator/service-activ
 import type { AgentDisk } from "../os/disk.ts";
 import type { PeerDeps } from "../peers/peers.ts";
 import type { IssuerKeys } from "../session/issuer.ts";
-import type { Freezer } from "../sleep/light-sleep.ts";
+import type { Freezer } from "../sleep/freezer.ts";
 import type { Cipher } from "../state/secret-store.ts";
 import type { SocketReader } from "../tasks/port-watcher.ts";
 import type { ProbeRunner } from "../tasks/prober.ts";

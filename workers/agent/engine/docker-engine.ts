@@ -36,7 +36,7 @@ import { DaemonFacts } from "./daemon-facts.ts";
 import { startExec } from "./exec.ts";
 import { bodyOf, CALL_TIMEOUT_MS, EngineHttp, PING_TIMEOUT_MS } from "./http-client.ts";
 import { loadImage, saveImage } from "./image-archives.ts";
-import { withMinimumIntervals } from "./image-health.ts";
+import { withCheckAdopted, withMinimumIntervals } from "./image-health.ts";
 import { blankedLabels } from "./image-labels.ts";
 import { registryAuthHeader, splitReference } from "./image-reference.ts";
 import { findEmptyImageVolumes, imageVolumesOf } from "./image-volumes.ts";
@@ -180,7 +180,8 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     const mounts = [...task.container.mounts, ...volumes.map(({ mount }) => mount)];
     const labels = { ...blankedLabels(image?.labelNames ?? []), ...task.container.labels };
     const container = { ...task.container, image: localNameOf(task.container.image, image), mounts, labels };
-    return { ...request, task: { ...withMinimumIntervals(task, image?.healthIntervals), container } };
+    const withImage = { ...withMinimumIntervals(task, image?.healthIntervals), container };
+    return withCheckAdopted({ ...request, task: withImage }, image?.check);
   }
 
   async startContainer(id: string): Promise<void> {

@@ -17,6 +17,7 @@ import type {
 } from "#ports/container-engine.ts";
 import type { Always, Json, WithNull } from "#ports/docker-json.ts";
 import { NANOS_PER_MS } from "./create-body.ts";
+import { readAdoptedCheck } from "./image-health.ts";
 import { withoutBlankedLabels } from "./image-labels.ts";
 
 type MountJson = Always<Docker.MountPoint, "Source" | "Destination">;
@@ -110,14 +111,17 @@ export function readContainer(json: ContainerInspectJson): EngineContainer {
     ...optionalField("startedAtMs", startedAtMs),
     ...optionalField("finishedAtMs", finishedAtMs),
     ...optionalField("engineHealth", health),
-    ...optionalField("engineCheck", readCheck(json)),
+    ...optionalField("engineCheck", readCheck(json.Config)),
+    ...optionalField("adoptedCheck", readAdoptedCheck(json.Config.Labels ?? {})),
     ...(networkNamespacePath === "" ? {} : { networkNamespacePath }),
   };
 }
 
+type CheckJson = Pick<ContainerInspectJson["Config"], "Healthcheck" | "Shell">;
+
 const DOCKER_CHECK_DEFAULTS = { timeoutMs: 30_000, intervalMs: 30_000, retries: 3 };
 
-function readCheck({ Config: { Healthcheck, Shell } }: ContainerInspectJson): EngineContainer["engineCheck"] {
+function readCheck({ Healthcheck, Shell }: CheckJson): EngineContainer["engineCheck"] {
   const [kind, ...words] = Healthcheck?.Test ?? [];
   if (kind !== "CMD" && kind !== "CMD-SHELL") return undefined;
   const { Timeout = 0, Interval = 0, Retries = 0, StartPeriod = 0 } = Healthcheck ?? {};
@@ -163,6 +167,7 @@ export function readImage(json: ImageJson): EngineImage {
     sizeBytes: json.Size ?? 0,
     layers: json.RootFS?.Layers ?? [],
     hasHealthCheck: (test?.[0] ?? "NONE") !== "NONE",
+    ...optionalField("check", readCheck(json.Config ?? {})),
     healthIntervals: { intervalMs: Interval / NANOS_PER_MS, startIntervalMs: StartInterval / NANOS_PER_MS },
   };
 }

@@ -41,12 +41,27 @@ export async function freezeAndWait(clock: Pick<Clock, "sleep">, path: string, s
   }
 }
 
-/** Returns whether the cgroup was frozen until now. Never throws, so that other cgroups are thawed too. */
-export function thaw(path: string): "thawed" | "was_not_frozen" | "failed" {
+export type ThawResult = "was_frozen" | "was_not_frozen" | "failed";
+
+/** A backup may pause a stack that sleeps. Neither the end of the pause nor a wake alone must let it run. */
+const holds = new Set<{ readonly path: string }>();
+
+/** Call it before a cgroup is frozen. The result ends this hold, and thaws the cgroup unless it has another. */
+export function holdFrozen(path: string): () => ThawResult {
+  const hold = { path };
+  holds.add(hold);
+  return () => {
+    holds.delete(hold);
+    return thaw(path);
+  };
+}
+
+/** Leaves a cgroup frozen that is held. Never throws, so that other cgroups are thawed too. */
+export function thaw(path: string): ThawResult {
   try {
     const wasFrozen = readFileSync(path, "utf8").trim() !== freezerValue(path, false);
-    writeFreezer(path, false);
-    return wasFrozen ? "thawed" : "was_not_frozen";
+    if (!holds.values().some((hold) => hold.path === path)) writeFreezer(path, false);
+    return wasFrozen ? "was_frozen" : "was_not_frozen";
   } catch (error) {
     return isMissingFileError(error) ? "was_not_frozen" : "failed";
   }

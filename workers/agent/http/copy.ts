@@ -9,7 +9,7 @@ import type { HttpHandlerContext } from "./context.ts";
 import { streamProgram } from "./host-stream.ts";
 
 export async function serveCopy(
-  { engine }: HttpHandlerContext,
+  { engine, core }: HttpHandlerContext,
   query: QueryReader<"copyFiles">,
   socket: Duplex,
   head: Uint8Array,
@@ -21,7 +21,9 @@ export async function serveCopy(
     pid !== undefined && sharesFilesWithHost(containerId, pid)
       ? [process.execPath, "copy-helper", direction, containerId, String(pid), path]
       : dockerCopyArgv({ containerId, path, direction });
-  await streamProgram(argv, socket, head);
+  const copy = (): Promise<void> => streamProgram(argv, socket, head);
+  const taskId = core.engineView.container(containerId)?.labels["davit.task"] ?? "";
+  await (core.lightSleep?.whileThawed(taskId, copy) ?? copy());
 }
 
 /** Only Docker reaches the files of a sandbox such as gVisor, and knows the owners in a container with mapped users. */

@@ -5,7 +5,7 @@ import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { Readiness } from "#core/model/network/routes.ts";
 import type { PlanInput, TaskRun } from "./base/types.ts";
 
-/** Counts from the node's start for all its tasks, so a chain of dependencies does not add up. */
+/** Counts from the node's start, or from the turn of the task's stack, so a chain of dependencies does not add up. */
 const MAX_WAIT_MS = 120_000;
 /**
  * The limit for a dependency that is declared lost only during the wait. After a power failure, hosts do not boot equally
@@ -18,7 +18,7 @@ const LOOK_AGAIN_MS = 500;
 /** `unheard`: no node with one of its tasks has answered. `idle`: it is stopped, asleep, completed or removed. */
 type DependencyState = Readiness | "lost" | "idle";
 
-type Input = Pick<PlanInput, "tasks" | "runs" | "nodeId" | "routesOf" | "readinessOf" | "reboot" | "nowMs">;
+type Input = Pick<PlanInput, "tasks" | "runs" | "nodeId" | "routesOf" | "readinessOf" | "reboot" | "turns" | "nowMs">;
 
 export type DependencyWait = { readonly reason: string; readonly wakeAtMs: number };
 
@@ -32,7 +32,8 @@ export function dependencyWaitOf(input: Input, assignment: TaskAssignment, run: 
   const { reboot, nowMs } = input;
   // For the first start of a new version, the coordinator has just checked the conditions.
   const isNewVersion = assignment.monitorMs !== undefined && run.status.attempt === 1;
-  if (reboot === undefined || reboot.ageMs >= MAX_WAIT_MS || isNewVersion) return undefined;
+  if (reboot === undefined || isNewVersion) return undefined;
+  if (Math.min(reboot.ageMs, input.turns?.ageMsOf(assignment) ?? Infinity) >= MAX_WAIT_MS) return undefined;
   for (const service of assignment.dependsOn ?? []) {
     const state = stateOf(input, service);
     const isJustLost = state === "lost" && reboot.lostServices?.has(service) === false;

@@ -14,12 +14,16 @@ import type {
 } from "./base/types.ts";
 import { prepareBridge } from "./plan-prepare.ts";
 import { planRemoval, planTask, type TaskPlan } from "./plan-task.ts";
+import { StackTurns } from "./stack-turns.ts";
 
 /**
  * Plans every assigned task, and the removal of this cluster's containers whose task is no longer assigned. In the
  * result, `replanAtMs` is when to plan again.
  */
-export function planAgent(input: PlanInput): AgentPlan {
+export function planAgent(observed: PlanInput): AgentPlan {
+  const turns = new StackTurns(observed);
+  const input = { ...observed, turns };
+  const rankOf = (taskId: TaskId): number => turns.rankOf(input.tasks.get(taskId));
   const containersByTask = groupByTask(input);
   const operations = new Map<string, Operation>();
   const probes: ProbeTarget[] = [];
@@ -34,7 +38,7 @@ export function planAgent(input: PlanInput): AgentPlan {
     for (const operation of planned)
       if (!input.busyResourceKeys.has(operation.resourceKey)) operations.set(operation.resourceKey, operation);
   };
-  for (const taskId of taskIds(input, containersByTask)) {
+  for (const taskId of taskIds(input, containersByTask).toSorted((a, b) => rankOf(a) - rankOf(b))) {
     const run = input.runs.get(taskId);
     const plan = planTaskOrRemoval(input, taskId, run, containersByTask.get(taskId) ?? []);
     if (plan.run !== undefined && plan.run !== run) runs.push(plan.run);
@@ -59,7 +63,7 @@ export function planAgent(input: PlanInput): AgentPlan {
     portTargets,
     routeTargets,
     unconvergedTaskIds,
-    operations: [...operations.values()],
+    operations: turns.withoutWaitingStops([...operations.values()]),
     ...(replanAtMs === Infinity ? {} : { replanAtMs }),
   };
 }

@@ -52,10 +52,12 @@ import { planPrepare } from "./plan-prepare.ts";
 import { planFrontRequests } from "./readiness/front-answers.ts";
 import { probeOf, evaluateHealth, withCheckResult } from "./readiness/health.ts";
 import { watchFailingStart } from "./readiness/hung-start.ts";
+import { withAdoptedCheck } from "./readiness/image-check.ts";
 import { planReadiness } from "./readiness/plan-readiness.ts";
 import { planRouteRequest } from "./readiness/route-answer.ts";
 import { beginPreparing } from "./reasons.ts";
 import { planResize } from "./resize.ts";
+import { TURN_CHECK_MS, TURN_REASON } from "./stack-turns.ts";
 import { mayStartNow } from "./start-order.ts";
 import {
   readExitInfoOperation,
@@ -340,7 +342,7 @@ function planAttempt(
         };
       return planRunningContainer(
         input,
-        assignment,
+        withAdoptedCheck(assignment, container),
         withMainStart(input, withUnusedAttemptNumber(input, withRestartDone(withoutOutage(run)), container), container),
         container,
       );
@@ -487,13 +489,14 @@ function planStart(
     holdWaitReason(assignment, containers) ??
     otherWriterReason(input, assignment) ??
     input.dataWaitReason(assignment) ??
-    dependencyWait?.reason;
+    dependencyWait?.reason ??
+    (isStarting || input.turns?.take(assignment) !== false ? undefined : TURN_REASON);
   if (reason !== undefined)
     return {
       run: advanceRun(run, "ready", input.nowMs, { reason }),
       operations: [],
       isConverged: true,
-      ...optionalField("wakeAtMs", dependencyWait?.wakeAtMs),
+      ...optionalField("wakeAtMs", reason === TURN_REASON ? input.nowMs + TURN_CHECK_MS : dependencyWait?.wakeAtMs),
     };
   // The container may have been created before a reboot. Record the current boot, so that a later exit is not
   // attributed to that reboot.

@@ -1,4 +1,4 @@
-// Watches a container's network interface on the host for new TCP connections, with a packet socket (packet(7)). A
+// Watches a container's network interface on the host for new clients, with a packet socket (packet(7)). A
 // filter in the kernel passes only the first packet of a connection, so a watch costs nothing while none arrives.
 // Packets reach the interface only after they have passed the firewall, so a blocked client cannot wake a frozen
 // container. This module calls libc, because Bun cannot open such a socket.
@@ -17,28 +17,55 @@ const SO_ATTACH_FILTER = 26;
 const F_DUPFD_CLOEXEC = 1_030;
 const PROGRAM_HEAD_BYTES = 16;
 
-/**
- * One instruction of the kernel's packet filter (classic BPF). If the instruction is a comparison, the packet is
- * dropped when the comparison's result equals `dropsOn`.
- */
-type Instruction = readonly [operation: number, operand: number, dropsOn?: boolean];
+/** The kernel's limit is 4,096 instructions. */
+const MAX_UDP_PORTS = 1_000;
 
-function filterFor(address: string): readonly Instruction[] {
-  return [
-    [0x20, 0xfffff000], // load the packet's protocol
-    [0x15, 0x0800, false], // IPv4?
-    [0x20, 16], // load the destination, because a bridge sends some packets to all its ports
-    [0x15, parseCidr(`${address}/32`).base, false], // this container?
-    [0x30, 9], // load the protocol inside
-    [0x15, 6, false], // TCP?
-    [0xb1, 0], // find the end of the IP header
-    [0x48, 2], // load the destination port
-    [0x15, PROBE_PORT, true], // a probe of another node, which the kernel answers?
+/** The packets that count: new TCP connections to `address`, and UDP to these ports, unless an insider sends them. */
+export type Clients = {
+  readonly address: string;
+  readonly insiders: readonly string[];
+  readonly udpPorts: readonly number[];
+};
+
+/** One instruction of the kernel's packet filter (classic BPF). A comparison skips a number of instructions. */
+type Instruction = readonly [operation: number, operand: number, skipIfEqual?: number, skipOtherwise?: number];
+
+const PASS: Instruction = [0x06, 1];
+const DROP: Instruction = [0x06, 0];
+
+function onEqual(value: number, ...then: readonly Instruction[]): readonly Instruction[] {
+  return [[0x15, value, 0, then.length], ...then];
+}
+
+function dropUnless(value: number): readonly Instruction[] {
+  return [[0x15, value, 1, 0], DROP];
+}
+
+function filterFor({ address, insiders, udpPorts }: Clients): readonly Instruction[] {
+  const numberOf = (text: string): number => parseCidr(`${text}/32`).base;
+  const loadPort: Instruction = [0x48, 2];
+  const tcp: readonly Instruction[] = [
+    loadPort,
+    ...onEqual(PROBE_PORT, DROP), // a probe of another node, which the kernel answers
     [0x50, 13], // load TCP's flags
     [0x54, 0x12], // keep SYN and ACK
-    [0x15, 0x02, false], // only SYN?
-    [0x06, 1], // pass one byte
-    [0x06, 0], // drop
+    ...dropUnless(0x02), // only SYN
+    PASS,
+  ];
+  return [
+    [0x20, 0xfffff000], // load the packet's protocol
+    ...dropUnless(0x0800), // IPv4
+    [0x20, 16], // load the destination, because a bridge sends some packets to all its ports
+    ...dropUnless(numberOf(address)),
+    [0x20, 12], // load the source
+    ...insiders.flatMap((insider) => onEqual(numberOf(insider), DROP)),
+    [0xb1, 0], // find the end of the IP header
+    [0x30, 9], // load the protocol inside
+    ...onEqual(6, ...tcp),
+    ...dropUnless(17), // UDP
+    loadPort,
+    ...udpPorts.slice(0, MAX_UDP_PORTS).flatMap((port) => onEqual(port, PASS)),
+    udpPorts.length > MAX_UDP_PORTS ? PASS : DROP,
   ];
 }
 
@@ -54,12 +81,12 @@ function openLibc() {
 let libc: ReturnType<typeof openLibc> | undefined;
 
 /**
- * Calls `onConnection` when a connection to `address` goes out through the host's interface with this index, or when
+ * Calls `onConnection` when a client's packet goes out through the host's interface with this index, or when
  * the interface disappears. Resolves with the function that ends the watch.
  */
 export async function watchInterface(
   interfaceIndex: number,
-  address: string,
+  clients: Clients,
   onConnection: () => void,
 ): Promise<() => void> {
   libc ??= openLibc();
@@ -70,7 +97,7 @@ export async function watchInterface(
   // of the descriptor. The original is closed last, by `close` on another thread.
   const release = (): void => close(fd, () => undefined);
   try {
-    const [program, link] = [filterProgram(filterFor(address)), linkAddress(interfaceIndex)];
+    const [program, link] = [filterProgram(filterFor(clients)), linkAddress(interfaceIndex)];
     const isBound =
       libc.setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, program, PROGRAM_HEAD_BYTES) === 0 &&
       libc.bind(fd, link, link.length) === 0;
@@ -95,10 +122,10 @@ function filterProgram(filter: readonly Instruction[]): Buffer {
   const program = Buffer.alloc(PROGRAM_HEAD_BYTES + 8 * filter.length);
   program.writeUInt16LE(filter.length);
   program.writeBigUInt64LE(BigInt(ptr(program, PROGRAM_HEAD_BYTES)), 8);
-  for (const [index, [operation, operand, dropsOn]] of filter.entries()) {
+  for (const [index, [operation, operand, skipIfEqual = 0, skipOtherwise = 0]] of filter.entries()) {
     const at = PROGRAM_HEAD_BYTES + 8 * index;
     program.writeUInt16LE(operation, at);
-    if (dropsOn !== undefined) program.writeUInt8(filter.length - index - 2, at + (dropsOn ? 2 : 3));
+    program.set([skipIfEqual, skipOtherwise], at + 2);
     program.writeUInt32LE(operand, at + 4);
   }
   return program;

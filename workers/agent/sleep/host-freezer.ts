@@ -3,66 +3,94 @@
 // each frozen cgroup, so that the next agent process can thaw it.
 
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
-import { reasonOf } from "#core/base/errors.ts";
-import { isMissingFileError, readIfExistsSync } from "#disk/read-file.ts";
+import type { Counters } from "#core/model/nodes/usage-counters.ts";
+import { readTextOrEmpty } from "#disk/read-file.ts";
 import type { Log } from "#ports/log.ts";
-import { freezerPathOf, writeFreezer } from "../host/cgroup-freezer.ts";
-import type { Freezer, RunningContainer } from "./light-sleep.ts";
-
-/** The code of the TCP state LISTEN in /proc/net/tcp. */
-const LISTEN_STATE = "0A";
-/** ESTABLISHED, SYN_RECV and CLOSE_WAIT: the client may be waiting for an answer. */
-const CLIENT_STATES: ReadonlySet<string> = new Set(["01", "03", "08"]);
+import { freezerPathOf, holdFrozen, thaw, type ThawResult, writeFreezer } from "../host/cgroup-freezer.ts";
+import { meminfoBytes } from "../host/proc.ts";
+import { containerCounters } from "../host/usage.ts";
+import type { Clients } from "./connection-watch.ts";
+import type { Freezer, SleepMemory } from "./freezer.ts";
+import type { RunningContainer } from "./sleep-groups.ts";
+import { hasTcpClients, servedUdpPorts } from "./sockets.ts";
+import { swapOut } from "./swap-out.ts";
 
 export type HostFreezerContext = {
   /** The directory that contains /proc and /sys. */
   readonly root: string;
   readonly runtimeDir: string;
   readonly log: Log;
-  readonly watchConnections: Freezer["watchConnections"];
+  readonly watchClients: (container: RunningContainer, clients: Clients, onClient: () => void) => Promise<() => void>;
 };
 
 export class HostFreezer implements Freezer {
-  readonly watchConnections: Freezer["watchConnections"];
-  readonly #root: string;
+  readonly #context: HostFreezerContext;
   readonly #folder: string;
-  readonly #log: Log;
+  /** By container ID. */
+  readonly #releases = new Map<string, () => ThawResult>();
 
-  constructor({ root, runtimeDir, log, watchConnections }: HostFreezerContext) {
-    this.watchConnections = watchConnections;
-    this.#root = root;
-    this.#folder = `${runtimeDir}/frozen`;
-    this.#log = log;
+  constructor(context: HostFreezerContext) {
+    this.#context = context;
+    this.#folder = `${context.runtimeDir}/frozen`;
   }
 
-  hasClients({ pid }: RunningContainer): boolean {
-    const tables = ["tcp", "tcp6"].map((name) => readIfExistsSync(`${this.#root}/proc/${pid}/net/${name}`) ?? "");
-    const sockets = [...tables.join("\n").matchAll(/^ *\d+: \w+:(\w{4}) \w+:\w{4} (\w\w) /gm)];
-    const ports = new Set(sockets.filter(([, , state]) => state === LISTEN_STATE).map(([, port]) => port));
-    return sockets.some(([, port, state = ""]) => ports.has(port) && CLIENT_STATES.has(state));
+  hasClients(container: RunningContainer, insiders: readonly string[]): boolean {
+    return hasTcpClients(this.#readSockets(container, "tcp"), insiders);
+  }
+
+  watchConnections(
+    container: RunningContainer,
+    insiders: readonly string[],
+    onClient: () => void,
+  ): Promise<() => void> {
+    const udpPorts = servedUdpPorts(this.#readSockets(container, "udp"));
+    return this.#context.watchClients(container, { address: container.address, insiders, udpPorts }, onClient);
+  }
+
+  readCounters({ id, pid }: RunningContainer): Counters {
+    return containerCounters(this.#context.root, { id, pid, networkNamespacePath: `/proc/${pid}/ns/net` }) ?? {};
+  }
+
+  readMemory(): SleepMemory {
+    const meminfo = readTextOrEmpty(`${this.#context.root}/proc/meminfo`);
+    const bytes = (name: string): number => meminfoBytes(meminfo, name);
+    return {
+      totalBytes: bytes("MemTotal"),
+      availableBytes: bytes("MemAvailable"),
+      swappedBytes: bytes("SwapTotal") - bytes("SwapFree") - bytes("SwapCached"),
+    };
   }
 
   freeze({ id, pid }: RunningContainer): void {
-    const path = freezerPathOf(this.#root, id, pid);
+    const path = freezerPathOf(this.#context.root, id, pid);
     mkdirSync(this.#folder, { recursive: true });
     writeFileSync(`${this.#folder}/${id}`, path);
+    this.#releases.set(id, holdFrozen(path));
     writeFreezer(path, true);
   }
 
-  thaw({ id }: Pick<RunningContainer, "id">): void {
-    const record = `${this.#folder}/${id}`;
-    try {
-      const path = readIfExistsSync(record) ?? "";
-      if (path !== "") writeFreezer(path, false);
-    } catch (error) {
-      if (!isMissingFileError(error))
-        return this.#log.error("cannot thaw a container", { container: id, reason: reasonOf(error) });
-    }
-    rmSync(record, { force: true });
+  thaw({ id }: RunningContainer): void {
+    const release = this.#releases.get(id);
+    this.#releases.delete(id);
+    if (release !== undefined) this.#forget(id, release());
   }
 
   thawLeftovers(): void {
     mkdirSync(this.#folder, { recursive: true });
-    for (const id of readdirSync(this.#folder)) this.thaw({ id });
+    for (const id of readdirSync(this.#folder)) this.#forget(id, thaw(readTextOrEmpty(`${this.#folder}/${id}`)));
+  }
+
+  swapOut(containers: readonly RunningContainer[], signal: AbortSignal): Promise<boolean> {
+    return swapOut(this.#context.root, containers, signal);
+  }
+
+  #forget(id: string, result: ThawResult): void {
+    if (result === "failed") this.#context.log.error("cannot thaw a container", { container: id });
+    else rmSync(`${this.#folder}/${id}`, { force: true });
+  }
+
+  #readSockets({ pid }: RunningContainer, protocol: "tcp" | "udp"): string {
+    const read = (name: string): string => readTextOrEmpty(`${this.#context.root}/proc/${pid}/net/${name}`);
+    return `${read(protocol)}\n${read(`${protocol}6`)}`;
   }
 }

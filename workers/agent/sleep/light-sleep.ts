@@ -1,59 +1,42 @@
-// Implements light sleep: instead of being stopped, the tasks of an idle service are frozen (paused in memory), and a
-// task is thawed (resumed) when a connection arrives. A frozen task stays in load balancing: the kernel accepts the
+// Implements light sleep: the tasks of an idle service, or all tasks of an idle stack, are frozen (paused) instead of
+// stopped, and thawed (resumed) when a connection arrives. A frozen task stays in load balancing: the kernel accepts the
 // connection and keeps the request until the program runs again. So waking needs neither the coordinator, nor Docker,
 // nor a change of the firewall rules. The coordinator is told afterwards.
 
-import { reasonOf } from "#core/base/errors.ts";
 import type { ServiceId } from "#core/base/ids.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { Routes } from "#core/model/network/routes.ts";
+import type { NodeStatus } from "#core/model/records.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
+import type { EngineEvent } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import type { ProbeRunner } from "../tasks/prober.ts";
+import type { Freezer } from "./freezer.ts";
+import { type Member, type SleepInput, sleepGroupsOf } from "./sleep-groups.ts";
+import { Sleeper, type SleeperContext } from "./sleeper.ts";
 
-/** Time between attempts to freeze a task that is in use, and between reports of a woken service. */
-const RETRY_MS = 2_000;
+/** Time between reports of a woken service. */
+const REPEAT_REPORT_MS = 2_000;
 /**
- * The delay before a woken service is reported to the coordinator. The coordinator then starts other tasks and changes
- * the network configuration, and that work must not slow down the response to the first request.
+ * The delay before the coordinator hears of a change. Its work must not slow down the response to the first request,
+ * which takes longer for a stack that comes back from swap.
  */
-const REPORT_DELAY_MS = 100;
-const FAILURE_RETRY_MS = 60_000;
+const REPORT_DELAY_MS = { task: 100, stack: 1_000 } as const;
 
-export type RunningContainer = { readonly id: string; readonly pid: number; readonly address: string };
-
-/** The host operations that freeze and thaw a container. */
-export interface Freezer {
-  /** Whether a client is connected to a port of the container. */
-  hasClients(container: RunningContainer): boolean;
-  /**
-   * Calls `onConnection` when a connection arrives, or if the watch fails. Resolves with a function that ends the
-   * watch.
-   */
-  watchConnections(container: RunningContainer, onConnection: () => void): Promise<() => void>;
-  freeze(container: RunningContainer): void;
-  /** Does nothing if the container is gone, or was not frozen. */
-  thaw(container: RunningContainer): void;
-  /** Thaws the containers that an earlier agent process has left frozen. */
-  thawLeftovers(): void;
-}
-
-export type LightSleepContext = {
+export type LightSleepContext = Pick<SleepInput, "readyContainerOf"> & {
   readonly freezer: Freezer;
   readonly clock: Clock;
   readonly log: Log;
   readonly tasks: () => Iterable<TaskAssignment>;
-  /** Returns the container of a task that runs and is healthy. */
-  readonly readyContainerOf: (task: TaskAssignment) => RunningContainer | undefined;
+  readonly runs: () => SleepInput["runs"];
   readonly reportWoken: (services: readonly ServiceId[]) => void;
+  /** Called when `facts` may have changed. */
+  readonly onChange: () => void;
 };
-
-type Candidate = { readonly task: TaskAssignment; readonly container: RunningContainer };
-/** A task that is frozen, or about to be. */
-type Sleeper = Candidate & { stopWatching?: () => void };
 
 export class LightSleep {
   readonly #context: LightSleepContext;
+  readonly #sleeperContext: SleeperContext;
   #asleep: ReadonlySet<ServiceId> = new Set();
   /**
    * The services that a connection has woken on this node, but that the coordinator's network configuration (the
@@ -61,13 +44,37 @@ export class LightSleep {
    */
   #woken = new Set<ServiceId>();
   readonly #sleepers = new Map<string, Sleeper>();
-  /** One entry for each command or health check that is running in a task. Such a task is not frozen. */
-  readonly #activeCommands = new Set<{ readonly taskId: string }>();
-  #timer: Timer | undefined;
-  #isStopped = false;
+  readonly #sleepersByTask = new Map<string, Sleeper>();
+  /** One entry for each command that is running in a task. Such a task is not frozen. */
+  readonly #commands = new Set<{ readonly taskId: string }>();
+  /** The last health check of each task that may sleep. `endMs` is Infinity while it runs. */
+  readonly #probes = new Map<string, { readonly result: Promise<unknown>; endMs: number }>();
+  /** One stack at a time is written to swap, so that the disk stays quick for those that wake. */
+  #swapping: Promise<unknown> = Promise.resolve();
+  #wokenTimer: Timer | undefined;
+  #factsTimer: Timer | undefined;
+  #state: "paused" | "running" | "stopped" = "paused";
 
   constructor(context: LightSleepContext) {
     this.#context = context;
+    this.#sleeperContext = {
+      ...context,
+      isInUse: (members) => this.#commands.values().some(({ taskId }) => hasTask(members, taskId)),
+      probesEnded: (members) => Promise.all(members.flatMap(({ task }) => this.#probes.get(task.taskId)?.result ?? [])),
+      probedUntilMs: (taskId) => this.#probes.get(taskId)?.endMs ?? -Infinity,
+      swapOut: (containers, signal) => {
+        const swapped = this.#swapping.then(() => signal.aborted || context.freezer.swapOut(containers, signal));
+        this.#swapping = swapped.catch(() => undefined);
+        return swapped;
+      },
+      onClient: (group) => group.kind === "task" && this.#onServiceWoken(group.serviceId),
+      onFrozenChange: ({ kind }) => kind === "stack" && this.#reportFacts(),
+    };
+  }
+
+  get facts(): Pick<NodeStatus, "sleepingStacks"> {
+    const frozen = [...this.#sleepers.values()].filter(({ isFrozen, group }) => isFrozen && group.kind === "stack");
+    return frozen.length === 0 ? {} : { sleepingStacks: frozen.map(({ group }) => group.name).toSorted() };
   }
 
   start(routes: Routes["sections"]): void {
@@ -75,11 +82,17 @@ export class LightSleep {
     this.setRoutes(routes);
   }
 
+  /** Nothing sleeps while Docker is away: at its start, it would take a frozen container for one that it has paused. */
+  setEngineRunning(isRunning: boolean): void {
+    if (this.#state !== "stopped") this.#state = isRunning ? "running" : "paused";
+    if (!isRunning) this.update();
+  }
+
   /** Thaws all tasks, because nothing would wake them without the agent. */
   stop(): void {
-    this.#isStopped = true;
-    this.#timer?.cancel();
-    for (const sleeper of this.#sleepers.values()) this.#thaw(sleeper);
+    this.#state = "stopped";
+    this.update();
+    for (const timer of [this.#wokenTimer, this.#factsTimer]) timer?.cancel();
   }
 
   setRoutes(routes: Routes["sections"]): void {
@@ -92,27 +105,46 @@ export class LightSleep {
   }
 
   /**
-   * Call this when tasks have changed. A frozen task that has changed or must stop is thawed at once, so that Docker
-   * can stop or change the container.
+   * Call this when tasks have changed. A frozen task that has changed or must stop is thawed at once, with all of its
+   * stack, so that Docker can stop or change the container.
    */
   update(): void {
-    const candidates = this.#candidates();
-    for (const sleeper of this.#sleepers.values())
-      if (!candidates.some((candidate) => isSameTask(candidate, sleeper))) this.#thaw(sleeper);
-    const hasWork = this.#woken.size > 0 || candidates.some(({ task }) => !this.#sleepers.has(task.taskId));
-    if (hasWork && this.#timer === undefined) this.#runIn(RETRY_MS);
+    const { runs, readyContainerOf } = this.#context;
+    const tasks = [...this.#context.tasks()];
+    const input = { tasks, runs: runs(), readyContainerOf, sleepingServices: this.#asleep.difference(this.#woken) };
+    const groups = new Map((this.#state === "running" ? sleepGroupsOf(input) : []).map((one) => [one.key, one]));
+    for (const [key, sleeper] of this.#sleepers) {
+      if (groups.has(key)) continue;
+      this.#sleepers.delete(key);
+      for (const { task } of sleeper.group.members) this.#sleepersByTask.delete(task.taskId);
+      sleeper.end("a change");
+    }
+    for (const [key, group] of groups) {
+      if (this.#sleepers.has(key)) continue;
+      const sleeper = new Sleeper(group, this.#sleeperContext);
+      this.#sleepers.set(key, sleeper);
+      for (const { task } of group.members) this.#sleepersByTask.set(task.taskId, sleeper);
+    }
+    for (const [taskId, { endMs }] of this.#probes)
+      if (endMs < Infinity && !this.#sleepersByTask.has(taskId)) this.#probes.delete(taskId);
   }
 
-  /** Keeps a task thawed while `work` runs. Its service stays asleep. */
+  /** Somebody else stops a container, with `docker stop` for example. A frozen program would not get the signal. */
+  recordEvent(event: EngineEvent): void {
+    if (event.kind !== "container" || event.action !== "kill") return;
+    for (const sleeper of this.#sleepers.values())
+      if (sleeper.group.members.some(({ container }) => container.id === event.containerId)) sleeper.wake("a signal");
+  }
+
+  /** Keeps a task and its stack thawed while `work` runs. A service in light sleep stays asleep for the coordinator. */
   async whileThawed<Result>(taskId: string, work: () => Promise<Result>): Promise<Result> {
-    const [command, sleeper] = [{ taskId }, this.#sleepers.get(taskId)];
-    if (sleeper !== undefined) this.#thaw(sleeper);
-    this.#activeCommands.add(command);
+    const command = { taskId };
+    this.#commands.add(command);
+    this.#sleepersByTask.get(taskId)?.wake("a command");
     try {
       return await work();
     } finally {
-      this.#activeCommands.delete(command);
-      if (sleeper !== undefined) this.update();
+      this.#commands.delete(command);
     }
   }
 
@@ -120,83 +152,38 @@ export class LightSleep {
   guardProbes(runner: ProbeRunner): ProbeRunner {
     return {
       probe: async (target) => {
-        if (this.#sleepers.has(target.taskId)) return { ok: true, output: "", isSkipped: true };
-        return await this.whileThawed(target.taskId, () => runner.probe(target));
+        const { taskId } = target;
+        if (this.#sleepersByTask.get(taskId)?.skipsProbes === true) return { ok: true, output: "", isSkipped: true };
+        const probe = { result: runner.probe(target), endMs: Infinity };
+        this.#probes.set(taskId, probe);
+        return await probe.result.finally(() => (probe.endMs = this.#context.clock.bootMs()));
       },
     };
   }
 
-  #candidates(): readonly Candidate[] {
-    if (this.#asleep.size === 0 || this.#isStopped) return [];
-    return [...this.#context.tasks()].flatMap((task) => {
-      const sleeps = task.desired === "running" && this.#asleep.has(task.serviceId) && !this.#woken.has(task.serviceId);
-      const container = sleeps ? this.#context.readyContainerOf(task) : undefined;
-      return container === undefined ? [] : [{ task, container }];
-    });
-  }
-
-  #runIn(delayMs: number): void {
-    this.#timer?.cancel();
-    if (this.#isStopped) return;
-    this.#timer = this.#context.clock.after(delayMs, () => {
-      this.#timer = undefined;
-      if (this.#woken.size > 0) this.#context.reportWoken([...this.#woken]);
-      for (const candidate of this.#candidates()) void this.#tryToFreeze({ ...candidate });
-      this.update();
-    });
-  }
-
-  async #tryToFreeze(sleeper: Sleeper): Promise<void> {
-    const { freezer, log } = this.#context;
-    const { task, container } = sleeper;
-    if (this.#sleepers.has(task.taskId) || [...this.#activeCommands].some(({ taskId }) => taskId === task.taskId))
-      return;
-    try {
-      if (freezer.hasClients(container)) return;
-      this.#sleepers.set(task.taskId, sleeper);
-      sleeper.stopWatching = await freezer.watchConnections(container, () => this.#wake(sleeper));
-      // Check for clients again. The watch sees only new connections, so a client that connected just before the watch
-      // began would never wake the task.
-      if (this.#sleepers.get(task.taskId) !== sleeper || freezer.hasClients(container)) {
-        this.#thaw(sleeper);
-        return this.update();
-      }
-      freezer.freeze(container);
-      log.info("task frozen", { service: task.serviceName, task: task.taskId });
-    } catch (error) {
-      log.warn("cannot freeze a task, so it keeps running", { service: task.serviceName, reason: reasonOf(error) });
-      this.#thaw(sleeper);
-      this.#runIn(this.#woken.size > 0 ? RETRY_MS : FAILURE_RETRY_MS);
-    }
-  }
-
-  #wake(sleeper: Sleeper): void {
-    if (this.#sleepers.get(sleeper.task.taskId) !== sleeper) return;
-    this.#thaw(sleeper);
-    const { serviceId, serviceName, taskId } = sleeper.task;
-    this.#context.log.info("task thawed for a connection", { service: serviceName, task: taskId });
+  #onServiceWoken(serviceId: ServiceId): void {
     this.#woken.add(serviceId);
-    this.#runIn(REPORT_DELAY_MS);
+    this.#reportWoken(REPORT_DELAY_MS.task);
+    this.update();
   }
 
-  #thaw(sleeper: Sleeper): void {
-    if (this.#sleepers.get(sleeper.task.taskId) === sleeper) {
-      this.#sleepers.delete(sleeper.task.taskId);
-      this.#context.freezer.thaw(sleeper.container);
-    }
-    sleeper.stopWatching?.();
-    delete sleeper.stopWatching;
+  #reportWoken(delayMs: number): void {
+    this.#wokenTimer?.cancel();
+    this.#wokenTimer = this.#context.clock.after(delayMs, () => {
+      if (this.#woken.size === 0) return;
+      this.#context.reportWoken([...this.#woken]);
+      this.#reportWoken(REPEAT_REPORT_MS);
+    });
+  }
+
+  #reportFacts(): void {
+    this.#factsTimer ??= this.#context.clock.after(REPORT_DELAY_MS.stack, () => {
+      this.#factsTimer = undefined;
+      this.#context.onChange();
+    });
   }
 }
 
-/**
- * A task with a new spec version counts as different, because Docker may have to change its container's resource
- * limits.
- */
-function isSameTask(a: Candidate, b: Candidate): boolean {
-  return (
-    a.container.id === b.container.id &&
-    a.container.pid === b.container.pid &&
-    a.task.specVersion === b.task.specVersion
-  );
+function hasTask(members: readonly Member[], taskId: string): boolean {
+  return members.some(({ task }) => task.taskId === taskId);
 }

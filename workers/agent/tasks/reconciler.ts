@@ -23,6 +23,7 @@ import {
   type PlanInput,
   type Pool,
   type Shortage,
+  type StackLimits,
   type DescribePortOwner,
   type TaskRun,
 } from "../plan/base/types.ts";
@@ -79,6 +80,7 @@ type ReconcilerParts = {
   readonly routesOf: PlanInput["routesOf"];
   readonly readinessOf: PlanInput["readinessOf"];
   readonly nodeStart: Pick<PlanInput, "reboot">;
+  readonly stackQueue: { limits(): StackLimits };
   /** Gives each task with a lease its own cgroup, which the watchdog monitors. */
   readonly fence: TaskFence;
   /** Called when Docker stops responding. No operation is started until `resume`. */
@@ -246,6 +248,7 @@ export class Reconciler {
       routesOf: this.#context.routesOf,
       readinessOf: this.#context.readinessOf,
       reboot: this.#context.nodeStart.reboot,
+      stackLimits: () => this.#context.stackQueue.limits(),
       nowMs: clock.nowMs(),
     };
   }

@@ -51,7 +51,9 @@ export function writesTo({ desired, isOneOff, container }: TaskAssignment, volum
 }
 
 export function planTrial(input: TrialInput): Trial | { readonly kind: "skipped"; readonly reason: string } {
-  const { task, usedMemoryBytes } = input;
+  const { usedMemoryBytes } = input;
+  // A trial never sleeps, so Docker runs its image's check.
+  const { stackIdleMs: _idleMs, ...task } = input.task;
   const { limits } = task.resources;
   const spareBytes = Math.floor(input.availableMemoryBytes * MEMORY_SHARE);
   if (task.isJob) return { kind: "skipped", reason: "it is a job" };

@@ -204,6 +204,9 @@ export type Reboot = {
   readonly lostServices: ReadonlySet<string> | undefined;
 };
 
+/** How many stacks with `x-davit.idle` may start and stop at once, and those that connections wait for, oldest first. */
+export type StackLimits = { readonly starts: number; readonly stops: number; readonly requested: readonly string[] };
+
 export type PlanInput = {
   readonly clusterId: string;
   readonly nodeId: string;
@@ -264,6 +267,13 @@ export type PlanInput = {
   /** Judges a task of another node. */
   readonly readinessOf: (endpoint: Endpoint) => Readiness;
   readonly reboot: Reboot | undefined;
+  /** If absent, no stack waits for its turn. */
+  readonly stackLimits?: (() => StackLimits) | undefined;
+  /** `planAgent` adds this for its tasks. */
+  readonly turns?: {
+    take(task: TaskAssignment): boolean;
+    ageMsOf(task: TaskAssignment): number | undefined;
+  };
   readonly bootId: string;
   /** Returns why a task waits for the confirmation that its data is current, or undefined if it does not. */
   readonly dataWaitReason: (task: TaskAssignment) => string | undefined;

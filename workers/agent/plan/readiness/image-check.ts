@@ -1,5 +1,6 @@
 // Decides what Docker's result for an image's HEALTHCHECK means, and when the agent runs that check too. Pure.
 
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { EngineHealth } from "#ports/container-engine.ts";
 import type { ObservedContainer, ProbeTarget, TaskRun } from "../base/types.ts";
 import { DEFAULT_START_INTERVAL_MS, MAX_CHECK_WAIT_MS } from "./check-times.ts";
@@ -34,4 +35,11 @@ export function imageCheckToRun(
   if (hasPassedCheck === true || Object.keys(labels).some((name) => name.startsWith("traefik."))) return undefined;
   // Docker runs the first check only after a whole interval. The agent runs it earlier, and counts only a success.
   return { health: { ...health, intervalMs: MAX_CHECK_WAIT_MS, startPeriodMs: 0, retries: Number.MAX_SAFE_INTEGER } };
+}
+
+/** Returns the task as if the image's check were its own, if the container was created so (see image-health.ts). */
+export function withAdoptedCheck(task: TaskAssignment, { adoptedCheck }: ObservedContainer): TaskAssignment {
+  if (adoptedCheck === undefined || task.stackIdleMs === undefined) return task;
+  const { awaits: _awaits, ...rest } = task;
+  return { ...rest, health: adoptedCheck };
 }

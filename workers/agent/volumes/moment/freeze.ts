@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { isMissingFileError } from "#disk/read-file.ts";
 import type { MountingContainer } from "#ports/engine-volumes.ts";
-import { freezeAndWait, freezerPathOf, freezerValue, thaw } from "../../host/cgroup-freezer.ts";
+import { freezeAndWait, freezerPathOf, freezerValue, holdFrozen } from "../../host/cgroup-freezer.ts";
 import { isHolder, unitNames } from "../../host/program-names.ts";
 import type { VolumeOperationDeps } from "../base/operation.ts";
 import { runProgram, runProgramOrThrow } from "../base/program.ts";
@@ -45,16 +45,17 @@ export async function freeze(
   const ending = new AbortController();
   const limit = clock.after(limitMs, () => ending.abort());
   const recordEnd = pauses.begin(containers, () => ending.abort());
+  const releases = paths.map(holdFrozen);
   const frozen = freezeAll(clock, targets, ending.signal);
   const ended = Promise.allSettled([frozen, once(ending.signal, "abort")]).then(async () => {
     limit.cancel();
-    const results = paths.map(thaw);
+    const results = releases.map((release) => release());
     const signals = await Promise.all(slices.map((slice) => runProgram(signalArgv(slice, "CONT"))));
     const durationMs = Math.ceil(clock.bootMs() - startedMs);
     recordEnd();
     if (!results.includes("failed") && signals.every(({ exitCode }) => exitCode === 0))
       await runProgram(["systemctl", "stop", `${targets.timer}.timer`]);
-    return { wasUnbroken: results.every((result) => result === "thawed"), durationMs };
+    return { wasUnbroken: results.every((result) => result === "was_frozen"), durationMs };
   });
   const end: Freeze["end"] = async () => {
     const hasEndedEarly = ending.signal.aborted;

@@ -1,0 +1,165 @@
+// Takes one group of containers to sleep and back. It watches for clients while the group is awake, and freezes it once
+// that watch has been silent for long enough. The same watch then thaws it, so no connection falls between the two.
+
+import { reasonOf } from "#core/base/errors.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { Freezer } from "./freezer.ts";
+import { isNearlyIdle, withSample, type WorkSample } from "./own-work.ts";
+import type { Member, RunningContainer, SleepGroup } from "./sleep-groups.ts";
+
+/** The time between two looks at a group that is awake: a fifth of its idle time, within these limits. */
+const CHECK_MS = { min: 2_000, max: 15_000 } as const;
+const FAILURE_RETRY_MS = 60_000;
+/** The watch may report the connection of a health check just after its result. */
+const PROBE_ECHO_MS = 50;
+
+export type SleeperContext = {
+  readonly freezer: Freezer;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Whether a command runs in one of these tasks. */
+  readonly isInUse: (members: readonly Member[]) => boolean;
+  /** Resolves when the running health checks of these tasks have ended. */
+  readonly probesEnded: (members: readonly Member[]) => Promise<unknown>;
+  /** Returns when the task's last health check ended, or Infinity while one runs. */
+  readonly probedUntilMs: (taskId: string) => number;
+  readonly swapOut: Freezer["swapOut"];
+  /** Called when a client has ended the watch. */
+  readonly onClient: (group: SleepGroup) => void;
+  readonly onFrozenChange: (group: SleepGroup) => void;
+};
+
+/** `dozing`: it is about to be frozen, and begins no health checks. */
+type Watch = { phase: "watched" | "dozing" | "frozen"; readonly sinceMs: number; readonly ending: AbortController };
+
+export class Sleeper {
+  readonly group: SleepGroup;
+  readonly #context: SleeperContext;
+  readonly #idleMs: number;
+  readonly #containers: readonly RunningContainer[];
+  readonly #insiders: readonly string[];
+  /** A sidecar has the network of another member. */
+  readonly #reachable: readonly Member[];
+  #watch: Watch | undefined;
+  #samples: readonly WorkSample[] = [];
+  #timer: Timer | undefined;
+
+  constructor(group: SleepGroup, context: SleeperContext) {
+    this.group = group;
+    this.#context = context;
+    this.#idleMs = group.kind === "stack" ? group.idleMs : 0;
+    this.#containers = group.members.map(({ container }) => container);
+    this.#reachable = group.members.filter(({ task }) => task.container.networkMode === undefined);
+    this.#insiders = group.kind === "stack" ? this.#reachable.map(({ container }) => container.address) : [];
+    this.#checkLater();
+  }
+
+  get isFrozen(): boolean {
+    return this.#watch?.phase === "frozen";
+  }
+
+  get skipsProbes(): boolean {
+    return this.#watch !== undefined && this.#watch.phase !== "watched";
+  }
+
+  /** Thaws the group, and begins its idle time again. */
+  wake(cause: string): void {
+    this.end(cause);
+    this.#checkLater();
+  }
+
+  /** Thaws the group for good. */
+  end(cause: string): void {
+    const [watch, { freezer, log, onFrozenChange }] = [this.#watch, this.#context];
+    this.#watch = undefined;
+    this.#samples = [];
+    this.#timer?.cancel();
+    if (watch?.phase === "frozen") for (const container of this.#containers) freezer.thaw(container);
+    watch?.ending.abort();
+    if (watch?.phase !== "frozen") return;
+    log.info(`${this.group.kind} thawed`, { name: this.group.name, cause });
+    onFrozenChange(this.group);
+  }
+
+  #checkLater(delayMs = Math.min(CHECK_MS.max, Math.max(CHECK_MS.min, this.#idleMs / 5))): void {
+    this.#timer?.cancel();
+    this.#timer = this.#context.clock.after(delayMs, () => {
+      if (this.#watch === undefined && this.#isInUse()) return this.#checkLater();
+      const isNew = this.#watch === undefined;
+      const watch = (this.#watch ??= {
+        phase: "watched",
+        sinceMs: this.#context.clock.bootMs(),
+        ending: new AbortController(),
+      });
+      this.#check(watch, isNew).catch((error: unknown) => {
+        if (watch !== this.#watch) return;
+        const { kind, name } = this.group;
+        this.#context.log.warn(`cannot freeze a ${kind}, so it keeps running`, { name, reason: reasonOf(error) });
+        this.end("an error");
+        this.#checkLater(FAILURE_RETRY_MS);
+      });
+    });
+  }
+
+  /** Whatever wakes the group meanwhile ends `watch`, and plans the next check. */
+  async #check(watch: Watch, isNew: boolean): Promise<void> {
+    if (watch.phase === "frozen") return await this.#swapOut(watch);
+    if (isNew) await this.#beginWatch(watch);
+    if (watch !== this.#watch) return;
+    if (!this.#isDue(watch)) return this.#checkLater();
+    watch.phase = "dozing";
+    await this.#context.probesEnded(this.group.members);
+    if (watch !== this.#watch) return;
+    // The watch misses a client that came just before it, or during a health check.
+    if (this.#isInUse()) return this.wake("a client");
+    watch.phase = "frozen";
+    for (const container of this.#containers) this.#context.freezer.freeze(container);
+    this.#context.log.info(`${this.group.kind} frozen`, { name: this.group.name });
+    this.#context.onFrozenChange(this.group);
+    if (this.group.kind === "stack") await this.#swapOut(watch);
+  }
+
+  async #beginWatch(watch: Watch): Promise<void> {
+    const { signal } = watch.ending;
+    for (const { task, container } of this.#reachable) {
+      const onConnection = (): void => this.#onConnection(watch, task.taskId);
+      const stop = await this.#context.freezer.watchConnections(container, this.#insiders, onConnection);
+      if (signal.aborted) return stop();
+      signal.addEventListener("abort", stop);
+    }
+  }
+
+  #onConnection(watch: Watch, taskId: string): void {
+    const { clock, probedUntilMs, onClient } = this.#context;
+    if (watch !== this.#watch) return;
+    // The connection of a health check comes from the node's address, like those of the ingress.
+    if (watch.phase !== "frozen" && clock.bootMs() <= probedUntilMs(taskId) + PROBE_ECHO_MS) return;
+    this.wake("a connection");
+    onClient(this.group);
+  }
+
+  #isInUse(): boolean {
+    const { freezer, isInUse } = this.#context;
+    const hasClients = ({ container }: Member): boolean => freezer.hasClients(container, this.#insiders);
+    return isInUse(this.group.members) || this.#reachable.some(hasClients);
+  }
+
+  /** The coordinator has found a service in light sleep idle already. */
+  #isDue({ sinceMs }: Watch): boolean {
+    if (this.group.kind === "task") return true;
+    const { freezer, clock } = this.#context;
+    const counters = this.#containers.map((container) => freezer.readCounters(container));
+    this.#samples = withSample(this.#samples, counters, clock.bootMs(), this.#idleMs);
+    return clock.bootMs() - sinceMs >= this.#idleMs && isNearlyIdle(this.#samples);
+  }
+
+  async #swapOut(watch: Watch): Promise<void> {
+    const isDone = await this.#context.swapOut(this.#containers, watch.ending.signal).catch((error: unknown) => {
+      const fields = { name: this.group.name, reason: reasonOf(error) };
+      if (watch === this.#watch) this.#context.log.warn("cannot move a frozen stack's memory to swap", fields);
+      return true;
+    });
+    if (!isDone && watch === this.#watch) this.#checkLater(CHECK_MS.max);
+  }
+}

@@ -1,0 +1,31 @@
+// Has the kernel move the memory of frozen containers to swap, with cgroup v1 and v2.
+
+import { readTextOrEmpty } from "#disk/read-file.ts";
+import { meminfoBytes } from "../host/proc.ts";
+import { parseCgroups } from "../host/usage.ts";
+import { runProgram } from "../volumes/base/program.ts";
+import type { RunningContainer } from "./sleep-groups.ts";
+
+/** Resolves with false if the swap has no room for all of them. Rejects if `signal` aborts. */
+export async function swapOut(
+  root: string,
+  containers: readonly RunningContainer[],
+  signal: AbortSignal,
+): Promise<boolean> {
+  // A page that was still being written at the end of the first round leaves the memory in the second.
+  for (const { id, pid } of [...containers, ...containers]) {
+    const groups = parseCgroups(readTextOrEmpty(`${root}/proc/${pid}/cgroup`), id);
+    const folder = `${root}/sys/fs/cgroup/${groups.get("memory") ?? groups.get("")}`;
+    const read = (name: string): string => readTextOrEmpty(`${folder}/${name}`);
+    const counters = read("memory.stat").matchAll(/^(?:in)?active_anon (\d+)$/gm);
+    const ownBytes = counters.reduce((sum, [, bytes]) => sum + Number(bytes), 0);
+    if (meminfoBytes(readTextOrEmpty(`${root}/proc/meminfo`), "SwapFree") <= ownBytes) return false;
+    const [file, value] = groups.has("memory")
+      ? ["memory.force_empty", "0"]
+      : ["memory.reclaim", read("memory.current")];
+    // The write lasts until the memory is on the disk, and only a signal ends it when the container wakes. Its result
+    // says nothing: cgroup v2 reports an error unless it has freed every byte.
+    await runProgram(["tee", `${folder}/${file}`], { input: [Buffer.from(value)], signal });
+  }
+  return true;
+}
