@@ -2,7 +2,7 @@
 // number of replicas follows its load. Also reads the top-level `x-davit.idle`, with which the whole stack sleeps.
 
 import { optionalField } from "#core/base/optional-field.ts";
-import { clampToBounds, MAX_STACK_IDLE_MS, MIN_IDLE_MS } from "#core/model/scale.ts";
+import { clampToBounds, MAX_STACK_IDLE_MS, MIN_IDLE_MS, WHOLE_STACK_ADVICE } from "#core/model/scale.ts";
 import type { AutoscaleSpec, ScaleSpec, ServiceMode, ServiceSpec } from "#core/model/services/service-spec.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { type KeyTable, keyRow } from "../values/key-row.ts";
@@ -96,7 +96,7 @@ function readIdleSettings(
     return reader.reportProblem(
       map.at,
       path,
-      "needs the service's ports: list them in ports, expose or x-davit.ingress",
+      `needs the service's ports: list them in ports, expose or x-davit.ingress. ${WHOLE_STACK_ADVICE}`,
     );
   const sleep = reader.oneOf(get(map, "sleep"), `${path}.sleep`, ["deep", "light"]);
   return { min, idleMs, ports, ...(sleep === "light" ? { sleep } : {}) };

@@ -6,6 +6,9 @@ import type { AutoscaleSpec, ServiceMode, ServiceSpec, TaskTemplate } from "./se
 export const MIN_IDLE_MS = 10_000;
 /** A week. A stack that waits longer would hardly ever sleep, so the unit is probably wrong. */
 export const MAX_STACK_IDLE_MS = 604_800_000;
+/** Ends the refusals of `x-davit.scale` that do not apply to a stack that sleeps as a whole. */
+export const WHOLE_STACK_ADVICE =
+  "To let the whole stack sleep, write 'x-davit: { idle: 10m }' at the top level instead";
 /** The maximum number of ports that can wake a service. Every agent keeps a listener for each such port. */
 export const MAX_WAKE_PORTS = 20;
 

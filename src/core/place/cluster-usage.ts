@@ -7,6 +7,7 @@ import { ownValue } from "../base/own-value.ts";
 import { type Sidecar, sidecarsByMainId } from "../facts/services/sidecars.ts";
 import { failedAttempts, hasTerminated, hasReleasedResources } from "../facts/services/tasks.ts";
 import { companionGroups, type Member, membersOf } from "../facts/stacks/companions.ts";
+import { sleepingMembersOf } from "../facts/stacks/sleeping-stacks.ts";
 import { dataNodesOf, isGlobalService, pinOf, tiedNodesOf } from "../facts/volumes/copies.ts";
 import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
 import { earlierDataNodesOf } from "../facts/volumes/removed-volumes.ts";
@@ -47,6 +48,9 @@ export class ClusterUsage {
   #sidecarsByMainId: ReadonlyMap<string, readonly Sidecar[]> | undefined;
   #members: readonly Member[] | undefined;
   #companionGroups: ReadonlyMap<string, readonly Member[]> | undefined;
+  #sleepingMembers: ReadonlyMap<string, readonly Member[]> | undefined;
+  /** The node on which this plan has last placed a task of each stack that sleeps. */
+  readonly #newStackNodes = new Map<string, NodeId>();
   #serviceIdsByName: ReadonlyMap<string, ServiceId> | undefined;
   #antiAffinityByTarget: ReadonlyMap<string, readonly ServiceId[]> | undefined;
   #tasksBySlot: ReadonlyMap<string, readonly Task[]> | undefined;
@@ -131,6 +135,25 @@ export class ClusterUsage {
     return this.#companionGroups.get(id)?.filter(({ service }) => service.id !== id) ?? [];
   }
 
+  /** Returns the services of a stack that sleep together. */
+  sleepingMembersOf(stack: string): readonly Member[] {
+    this.#sleepingMembers ??= sleepingMembersOf(this.#state, this.members);
+    return this.#sleepingMembers.get(stack) ?? [];
+  }
+
+  /**
+   * Returns the nodes of the running tasks that sleep with the stack, the last placed first. While a stack moves, its
+   * new node thus stays in front, even if the old one comes back.
+   */
+  newestTaskNodesOf(stack: string): readonly NodeId[] {
+    const tasks = this.sleepingMembersOf(stack)
+      .flatMap(({ service }) => this.#tasksByService.get(service.id) ?? [])
+      .filter((task) => task.desired === "running" && !this.#hasTerminated(task))
+      .filter((task) => this.#versionOf(task)?.spec.template.sleepsWithStack)
+      .sort((a, b) => (b.assignedAtMs ?? 0) - (a.assignedAtMs ?? 0) || (a.id < b.id ? -1 : 1));
+    return [this.#newStackNodes.get(stack), ...tasks.map(({ nodeId }) => nodeId)].filter((id) => id !== undefined);
+  }
+
   sidecarsOf(id: ServiceId): readonly Sidecar[] {
     this.#sidecarsByMainId ??= sidecarsByMainId(this.#state);
     return this.#sidecarsByMainId.get(id) ?? [];
@@ -213,6 +236,8 @@ export class ClusterUsage {
     this.changedNodes.add(usage);
     this.#addTask(usage, task);
     this.#countForService(usage, task, 1);
+    const spec = this.#versionOf(task)?.spec;
+    if (spec?.template.sleepsWithStack) this.#newStackNodes.set(spec.stack ?? "", nodeId);
   }
 
   #addTask(usage: NodeUsage, task: Task): void {

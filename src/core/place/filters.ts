@@ -13,9 +13,10 @@ import {
   supportsAnyPlatform,
 } from "../facts/nodes/constraint.ts";
 import { findUnmetConstraint, NOT_ON_EDGE_NODES } from "../facts/nodes/node-constraints.ts";
-import { engineDownCondition } from "../facts/nodes/nodes.ts";
+import { engineDownCondition, nodeName } from "../facts/nodes/nodes.ts";
 import { leaseMsOf } from "../facts/nodes/sites.ts";
 import { taskLeaseMs } from "../facts/services/tasks.ts";
+import { unmetStackNeed } from "../facts/stacks/sleeping-stacks.ts";
 import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
 import { copyOn, dataNodesOf } from "../facts/volumes/copies.ts";
 import { nodeOfPin, unpinnedLine } from "../facts/volumes/host-folders.ts";
@@ -50,6 +51,7 @@ const FILTERS: readonly Filter[] = [
   checkConstraints,
   checkPlatform,
   checkAgentVersion,
+  checkSleepingStack,
   checkSidecars,
   checkWatchdog,
   checkLease,
@@ -191,6 +193,20 @@ function checkAgentVersion(_context: SchedulingContext, { status }: NodeUsage): 
   if (!isOutdated(status)) return undefined;
   const detail = `older than ${PREVIOUS_RELEASE.version}: run \`davit upgrade\``;
   return failure(`has an agent ${detail}`, `have an agent ${detail}`);
+}
+
+/** If data ties the stack to the node, a service that cannot run there does not stop the others. */
+function checkSleepingStack({ world, stackPlace }: SchedulingContext, { node }: NodeUsage): FilterFailure | undefined {
+  if (stackPlace === undefined) return undefined;
+  const { stack, members, nodeId, isTiedByData } = stackPlace;
+  if (nodeId !== undefined && nodeId !== node.id) {
+    const place = `${nodeName(world.state, nodeId)}, where all of stack ${stack} runs (x-davit.idle)`;
+    return failure(`is not ${place}`, `are not ${place}`);
+  }
+  const need = unmetStackNeed(world.state, isTiedByData ? [] : members, node);
+  if (need === undefined) return undefined;
+  const text = `cannot run all of stack ${stack} (x-davit.idle), which needs ${need}`;
+  return failure(text, text);
 }
 
 function checkSidecars({ cluster, request }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {

@@ -25,6 +25,7 @@ import type { PlacementRequest } from "./placement-request.ts";
 import { findPreemption, type Preemption } from "./preempt.ts";
 import { constrainedServices, nodeComparator, scoresOf, sortedByScores } from "./ranking.ts";
 import { type SchedulingContext, schedulingContext, colocatedTask } from "./scheduling-context.ts";
+import { type StackPlace, stackPlaceOf } from "./stack-node.ts";
 
 export type Allocation = {
   readonly nodeId: NodeId;
@@ -300,7 +301,16 @@ export function unavailableVolumeReason(
   }
   const [tie] = unavailableFolders(world, folderTiesOf(world.state, request, cluster.sidecarsOf(request.serviceId)));
   const places = tie?.pins.map((pin) => `${pin.nodeName}, which ${unavailabilityOfPin(world, pin)}`);
-  return tie && `folder ${tie.path}: its data is on ${[...new Set(places)].join("; ")}`;
+  if (tie !== undefined) return `folder ${tie.path}: its data is on ${[...new Set(places)].join("; ")}`;
+  return unavailableStackReason(world, stackPlaceOf(world, cluster, request));
+}
+
+/** All tasks of a stack that sleeps wait for the node with its data, also those without data of their own. */
+function unavailableStackReason(world: World, place: StackPlace | undefined): string | undefined {
+  const node = place?.isTiedByData ? world.state.node.get(place.nodeId ?? "") : undefined;
+  const unavailability = node && unavailabilityOf(world, node);
+  if (place === undefined || node === undefined || unavailability === undefined) return undefined;
+  return `stack ${place.stack} runs on one node (x-davit.idle): its data is on ${node.name}, which is ${unavailability}`;
 }
 
 /** Returns the ties whose nodes are all unavailable. */
@@ -418,6 +428,7 @@ function canReuseRanking(context: SchedulingContext): boolean {
     spreadOver.length === 0 &&
     pins.length === 0 &&
     context.folderTies.length === 0 &&
+    context.stackPlace === undefined &&
     context.cluster.sidecarsOf(request.serviceId).length === 0 &&
     affinityRules.affinity.length === 0 &&
     affinityRules.antiAffinity.length === 0 &&

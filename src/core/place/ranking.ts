@@ -4,13 +4,15 @@
 // lower. So the result does not depend on the order in which tasks are placed. Pure.
 
 import { attributeOf } from "../facts/nodes/constraint.ts";
+import { currentVersion } from "../facts/services/current-version.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
+import { desiredReplicas } from "../model/scale.ts";
 import type { PlacementStrategy } from "../model/services/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
-import { isEligibleIfEmpty } from "./filters.ts";
+import { filterFailure, isEligibleIfEmpty } from "./filters.ts";
 import { companionScores, networkFolderScores, peerScores } from "./host-scores.ts";
-import { type NodeUsage, reservedFraction, type Score } from "./node-usage.ts";
+import { describeMissingResources, type NodeUsage, reservedFraction, type Score } from "./node-usage.ts";
 import { placementRequest } from "./placement-request.ts";
 import { type SchedulingContext, schedulingContext, hasTasksOf, countUnmetPreferences } from "./scheduling-context.ts";
 
@@ -27,6 +29,8 @@ const FLAPPING_WINDOW_MS = 600_000;
 /** With binpack, a node whose load reaches this fraction gets no more tasks while another node has room. */
 const BUSY_THRESHOLD = 0.9;
 
+const FIRST_TASK = { forceUpdateCount: 0, slot: 1 } as const;
+
 /** Returns the scores for a task, the most important first. */
 export function scoresOf(context: SchedulingContext): readonly Score[] {
   const { request, affinityRules, cluster, nowMs } = context;
@@ -40,6 +44,7 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
   const servicesNeedingNodes = constrainedServices(context);
   return [
     ...networkFolderScores(context),
+    ...wholeStackScores(context),
     failureScore,
     ...conditionScores(cluster),
     ...(servicesNeedingNodes.length > 0
@@ -71,6 +76,37 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
 function conditionScores(cluster: ClusterUsage): readonly Score[] {
   const scoreOf = ({ status }: NodeUsage): number => (status?.conditions === undefined ? 0 : 1);
   return [...cluster.nodes].some((usage) => scoreOf(usage) > 0) ? [{ name: "node conditions", scoreOf }] : [];
+}
+
+/**
+ * The first task of a stack that sleeps chooses the node for all others. These are scores, so that a part of the stack
+ * still runs if no node has room for all of it.
+ */
+function wholeStackScores({ world, cluster, nowMs, stackPlace }: SchedulingContext): readonly Score[] {
+  if (stackPlace === undefined || stackPlace.nodeId !== undefined) return [];
+  const { members } = stackPlace;
+  const contexts = members.map(({ service, spec }) => {
+    const { placement } = spec.template;
+    const affinity = (placement.affinity ?? []).filter(
+      (term) => !members.some((one) => one.spec.name === term.service),
+    );
+    const request = placementRequest(service, currentVersion(world.state, service), FIRST_TASK, new Set());
+    const template = { ...spec.template, placement: { ...placement, affinity } };
+    return schedulingContext(world, cluster, nowMs, { ...request, template });
+  });
+  const totalOf = (kind: "cpus" | "memoryBytes"): number =>
+    members.reduce(
+      (sum, { service, spec }) => sum + (desiredReplicas(service) ?? 1) * spec.template.resources.reservations[kind],
+      0,
+    );
+  const total = { cpus: totalOf("cpus"), memoryBytes: totalOf("memoryBytes"), generic: {} };
+  return [
+    {
+      name: "services of the stack that cannot run there",
+      scoreOf: (usage) => contexts.filter((context) => filterFailure(context, usage) !== undefined).length,
+    },
+    { name: "lacks room for the stack", scoreOf: (usage) => Number(describeMissingResources(usage, total) !== "") },
+  ];
 }
 
 /** Returns a function that reports whether node `a` ranks before node `b` by these scores. */

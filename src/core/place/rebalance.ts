@@ -76,6 +76,7 @@ function skipReason(world: World, service: Service, version: ServiceVersion): st
   const { placement } = version.spec.template;
   if (version.spec.rebalance === false) return "its Compose file says 'rebalance: false'";
   if (placement.with !== undefined) return `it follows ${placement.with}`;
+  if (version.spec.template.sleepsWithStack) return "its whole stack runs on one node (x-davit.idle)";
   // Binpack fills nodes while rebalancing empties them, so they would undo each other.
   if (placement.strategy === "binpack") return "its strategy is binpack";
   const data = dataOf(state, service).find(

@@ -16,6 +16,7 @@ import { versionKey, type World } from "../model/world.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
 import type { NodeUsage, PinnedVolume } from "./node-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
+import { type StackPlace, stackPlaceOf } from "./stack-node.ts";
 
 /** One placement request and the data needed to evaluate it. */
 export type SchedulingContext = {
@@ -36,6 +37,8 @@ export type SchedulingContext = {
   readonly volumeLocks: readonly LockedVolume[];
   readonly affinityRules: AffinityRules;
   readonly folderTies: readonly FolderTie[];
+  /** Set if the task must run on the one node of a stack that sleeps. */
+  readonly stackPlace: StackPlace | undefined;
 };
 
 /** Looks up the data that the filters and scores need. */
@@ -53,7 +56,20 @@ export function schedulingContext(
   const volumeLocks = lockedVolumes(world.state).filter(({ volume }) => volumes.includes(volume));
   const relatedPin = findRelatedPin(world, cluster, pins, request.slot);
   const folderTies = folderTiesOf(world.state, request, cluster.sidecarsOf(serviceId));
-  return { world, cluster, nowMs, request, pins, relatedPin, deletions, volumeLocks, affinityRules, folderTies };
+  const stackPlace = stackPlaceOf(world, cluster, request);
+  return {
+    world,
+    cluster,
+    nowMs,
+    request,
+    pins,
+    relatedPin,
+    deletions,
+    volumeLocks,
+    affinityRules,
+    folderTies,
+    stackPlace,
+  };
 }
 
 /**

@@ -7,12 +7,13 @@ import { isHiddenFrom } from "../facts/access/confined-stacks.ts";
 import { nodeName } from "../facts/nodes/nodes.ts";
 import { mainSiteNodes } from "../facts/nodes/sites.ts";
 import { specOf } from "../facts/services/current-version.ts";
+import { sleepingMembersOf, unmetStackNeed } from "../facts/stacks/sleeping-stacks.ts";
 import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
 import { hasOtherDataOn, OTHER_DATA_REASON } from "../facts/volumes/volume-replicas.ts";
 import { mountsVolume } from "../facts/volumes/volume-users.ts";
 import { listOf } from "../model/lists.ts";
 import type { Node, Volume } from "../model/records.ts";
-import { copyState, versionKey, type World } from "../model/world.ts";
+import { copyState, type State, versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "./cluster-usage.ts";
 import { explainPlacement, place, unavailabilityOf } from "./place.ts";
 import { placementRequest } from "./placement-request.ts";
@@ -65,7 +66,9 @@ function nodesByRank(world: World, nowMs: number, volumeIds: readonly VolumeId[]
     if (version === undefined || !movingVolumes.some(({ name }) => names.includes(name))) continue;
     const request = placementRequest(service, version, { forceUpdateCount: service.forceUpdateCount, slot }, new Set());
     const cluster = new ClusterUsage(state, world.routesGeneration > 0);
-    return explainPlacement({ ...world, state }, cluster, nowMs, request).map(({ node }) => node);
+    // A stack that sleeps follows its data, so its tasks do not decide the node.
+    const { sleepsWithStack: _sleeps, ...template } = request.template;
+    return explainPlacement({ ...world, state }, cluster, nowMs, { ...request, template }).map(({ node }) => node);
   }
   return mainSiteNodes(state).toSorted((a, b) => compareText(a.name, b.name));
 }
@@ -111,6 +114,19 @@ export function targetNodeProblem(
       const unavailability = node && unavailabilityOf(world, node);
       return `${service.name} cannot run there: ${unavailability === undefined ? placement.reason : `${node?.name} is ${unavailability}`}`;
     }
+  }
+  return sleepingStackProblem(state, movingVolumes, to);
+}
+
+/** All services of a stack that sleeps must follow its volumes, also those that mount none of them. */
+function sleepingStackProblem(state: State, volumes: readonly Volume[], to: NodeId): string | undefined {
+  const node = state.node.get(to);
+  for (const [stack, members] of sleepingMembersOf(state)) {
+    if (!members.some(({ service }) => volumes.some((volume) => mountsVolume(state, service, volume)))) continue;
+    const need = node && unmetStackNeed(state, members, node);
+    if (need === undefined) continue;
+    if (volumes.some((volume) => isHiddenFrom(state, volume.stack, stack))) return FOREIGN_SERVICE_REASON;
+    return `all of stack ${stack} must run there (x-davit.idle), which needs ${need}`;
   }
   return undefined;
 }

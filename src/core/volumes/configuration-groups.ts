@@ -3,6 +3,7 @@
 
 import type { NodeId } from "../base/ids.ts";
 import { specOf } from "../facts/services/current-version.ts";
+import { withSleepingStacks } from "../facts/stacks/sleeping-stacks.ts";
 import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
 import { isGlobalService, nodesWith, pinOf } from "../facts/volumes/copies.ts";
 import { isConfiguration } from "../facts/volumes/sent-files.ts";
@@ -31,8 +32,11 @@ export function configurationGroupOf(state: State, volume: Volume): Configuratio
   const mounting = volumes.flatMap((one) => servicesMounting(state, one));
   if (!volumes.every(mayFollow) || mounting.length === 0) return undefined;
   const follows = (one: Service, other: Service): boolean => specOf(state, one).template.placement.with === other.name;
-  const services = [...state.service.values()].filter((one) =>
-    mounting.some((other) => one === other || follows(one, other) || follows(other, one)),
+  const services = withSleepingStacks(
+    state,
+    [...state.service.values()].filter((one) =>
+      mounting.some((other) => one === other || follows(one, other) || follows(other, one)),
+    ),
   );
   const staysOnNode = (service: Service): boolean =>
     isGlobalService(service) || dataOf(state, service).some((data) => data.nodeId === nodeId && data.isAwaited);

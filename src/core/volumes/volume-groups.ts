@@ -2,6 +2,7 @@
 
 import type { NodeId } from "../base/ids.ts";
 import { sidecarsByMainId } from "../facts/services/sidecars.ts";
+import { sleepingMembersOf } from "../facts/stacks/sleeping-stacks.ts";
 import { dataNodesOf, holdersOf, isGlobalService, nodesWith, pinOf, tiedNodesOf } from "../facts/volumes/copies.ts";
 import { canMountTogether } from "../facts/volumes/per-replica-volumes.ts";
 import { isMountedOnlyGlobally, isSharedWithGlobalService, mountsVolume } from "../facts/volumes/volume-users.ts";
@@ -35,11 +36,14 @@ export function volumeGroupOf(
     (service) => !isGlobalService(service) || isMountedOnlyGlobally(state, volume),
   );
   const sidecars = sidecarsByMainId(state);
-  // A main service and its sidecars run on one node, so their volumes belong together too.
-  const units = services.map((service) => [
-    service,
-    ...(sidecars.get(service.id) ?? []).map((sidecar) => sidecar.service),
-  ]);
+  // A main service and its sidecars run on one node, so their volumes belong together too. So do those of a stack
+  // that sleeps.
+  const units = [
+    ...services.map((service) => [service, ...(sidecars.get(service.id) ?? []).map((sidecar) => sidecar.service)]),
+    ...sleepingMembersOf(state)
+      .values()
+      .map((members) => members.map(({ service }) => service)),
+  ];
   const mounts = (unit: readonly Service[], candidate: Volume): boolean =>
     unit.some((service) => mountsVolume(state, service, candidate));
   // The loop also visits the volumes that it adds to the set.

@@ -2,7 +2,7 @@
 
 import { isServerlessFunction } from "../../model/functions/function.ts";
 import { isPort } from "../../model/network/published-port.ts";
-import { MAX_WAKE_PORTS, MIN_IDLE_MS } from "../../model/scale.ts";
+import { MAX_WAKE_PORTS, MIN_IDLE_MS, WHOLE_STACK_ADVICE } from "../../model/scale.ts";
 import { isProgram } from "../../model/services/program.ts";
 import type { ScaleSpec, ServiceSpec, TaskTemplate } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
@@ -24,7 +24,7 @@ export function validateScaleToZero({ name, scale, mode, template, reach }: Serv
     problems.push("publishes ports in host mode: without tasks, nothing listens on them");
   if (scale.ports.length === 0)
     problems.push(
-      "has no TCP port on which a connection can start it again: list one in 'ports', 'expose' or 'x-davit.ingress'",
+      `has no TCP port on which a connection can start it again: list one in 'ports', 'expose' or 'x-davit.ingress'. ${WHOLE_STACK_ADVICE}`,
     );
   if (scale.ports.length > MAX_WAKE_PORTS)
     problems.push(
@@ -48,7 +48,9 @@ function lightSleepProblems({ min }: ScaleSpec, { container, health, onLeaseLost
       "cannot pause a HEALTHCHECK of the image: set x-davit.health, healthcheck.test or 'healthcheck: {disable: true}'",
     );
   if (container.mounts.some(({ kind }) => kind === "volume"))
-    problems.push("is not possible with a volume, because a frozen task could not take part in its backups and copies");
+    problems.push(
+      `is not possible with a volume, because a frozen task could not take part in its backups and copies. ${WHOLE_STACK_ADVICE}`,
+    );
   if (onLeaseLost === "stop") problems.push("is not possible with on_lease_lost: stop");
   return problems.map((problem) => `'sleep: light' ${problem}`);
 }

@@ -34,6 +34,7 @@ import { validateScaleToZero } from "./check-scale.ts";
 import { validateSecretUse } from "./check-secrets.ts";
 import { validateMainServices, validateSidecar } from "./check-sidecars.ts";
 import { validateSize } from "./check-size.ts";
+import { validateSleepingService } from "./check-sleeping-stacks.ts";
 import { validateNetworkNames, validateTexts } from "./check-texts.ts";
 import { validateVolumeReplicas } from "./check-volume-replicas.ts";
 import { type ValidationError, validationError, throwIfInvalid } from "./validation-error.ts";
@@ -147,6 +148,7 @@ function validateService(spec: ServiceSpec, context: CommandContext): readonly V
     ...validateIngress(spec),
     ...validateSidecar(spec),
     ...validateScaleToZero(spec),
+    ...validateSleepingService(spec),
     ...validateFunctionData(spec),
     ...validateProgram(spec),
     ...validatePorts(where, spec.template.ports),

@@ -7,6 +7,7 @@ import { DavitError } from "../../base/errors.ts";
 import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
 import { specOf } from "../../facts/services/current-version.ts";
 import { usedConfigIds } from "../../facts/services/used-configs.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 import type { Service } from "../../model/records.ts";
 import type { Mount } from "../../model/services/mounts.ts";
 import { namedConfigsOf } from "../../model/services/named-config.ts";
@@ -14,6 +15,7 @@ import type { ServiceSpec, StackSpec, VolumeSpec } from "../../model/services/se
 import { type State, volumeByName } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import type { Command, CommandContext } from "../base/command.ts";
+import { checkStackFitsOneNode, sleepingStackWarnings } from "../checks/check-sleeping-stacks.ts";
 import { checkStartable } from "../checks/check-startable.ts";
 import { withMissingItemsResolved } from "../cluster/restore.ts";
 import { checkStoredFolders, withStoredImage } from "../images/images.ts";
@@ -80,7 +82,14 @@ export function deployOneService(
     const step = deploy.steps.at(-1);
     if (existing !== undefined && step?.eventType === "service.updated" && step.replacesTasks)
       restartDependents(state, deploy.changeSet, [existing], context);
-    const outcome = deploy.changeSet.finish({ stack, steps: deploy.steps, warnings: deploy.warnings });
+    const finished = deploy.changeSet.finish(undefined);
+    const after = stateAfter(state, finished.changes);
+    if (spec.stack !== undefined) checkStackFitsOneNode(`deploy ${spec.name}`, after, spec.stack);
+    const warnings = [
+      ...deploy.warnings,
+      ...(spec.stack === undefined ? [] : sleepingStackWarnings(after, spec.stack)),
+    ];
+    const outcome = { ...finished, result: { stack, steps: deploy.steps, warnings } };
     return withMissingItemsResolved(state, (item) => item.kind === "service" && item.name === spec.name, outcome);
   };
 }

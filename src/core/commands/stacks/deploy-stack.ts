@@ -27,6 +27,7 @@ import { dependentsToRestart, validateDependencies } from "../checks/check-depen
 import { type CheckedStack, withUsableFolderSettings } from "../checks/check-folder-settings.ts";
 import { findDashboardConflicts } from "../checks/check-ingress.ts";
 import type { IncomingSecret } from "../checks/check-secrets.ts";
+import { checkStackFitsOneNode, sleepingStackWarnings } from "../checks/check-sleeping-stacks.ts";
 import { checkStack } from "../checks/check-spec.ts";
 import { checkStartable } from "../checks/check-startable.ts";
 import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
@@ -121,6 +122,7 @@ function deployScope(
     const outcome = afterDeployment(state, spec, isWhole, deploy.changeSet.finish(undefined));
     checkCancelsDataRollback(state, spec.name, outcome.changes);
     const after = stateAfter(state, outcome.changes);
+    checkStackFitsOneNode(`deploy ${spec.name}`, after, spec.name);
     const leftData = findLeftData(state, after, spec, context.foundData);
     const warnings = [
       ...(isWhole
@@ -131,6 +133,7 @@ function deployScope(
       ...serviceWarnings(state, spec.services),
       ...sharedVolumeWarnings(state, spec, allServices),
       ...leftData.warnings,
+      ...sleepingStackWarnings(after, spec.name),
       ...ambiguousNameWarnings(state, after),
       ...missingStandbyWarnings(spec.services, context),
       ...keptImageWarnings(state, desired),

@@ -20,7 +20,9 @@ import { DraftState } from "../../model/draft-state.ts";
 import { hasOutdatedAgent } from "../../model/features.ts";
 import type { Change, EventDraft, Task, Volume } from "../../model/records.ts";
 import type { State, World } from "../../model/world.ts";
+import { ClusterUsage } from "../../place/cluster-usage.ts";
 import { unavailabilityOf } from "../../place/place.ts";
+import { stackElsewhereReason, stackPlaceOf } from "../../place/stack-node.ts";
 import { bestNodeFor, partnerProblem } from "../../place/volume-move.ts";
 import { ClusterView } from "../../plan/view/cluster-view.ts";
 import { type ConfigurationGroup, configurationGroupOf } from "../../volumes/configuration-groups.ts";
@@ -154,7 +156,20 @@ function findObstacle(world: World, { volumes, services }: ConfigurationGroup, n
       (node && findUnmetConstraint(specOf(state, service).template.placement, node, status)) !== undefined ||
       dataOf(state, service).some((data) => data.isAwaited && data.nodeId !== nodeId),
   );
-  return hindered === undefined ? partnerProblem(world, volumes, nodeId) : `${hindered.name} cannot run there`;
+  if (hindered !== undefined) return `${hindered.name} cannot run there`;
+  return partnerProblem(world, volumes, nodeId) ?? sleepingStackProblem(world, services, nodeId);
+}
+
+function sleepingStackProblem(
+  world: World,
+  services: ConfigurationGroup["services"],
+  nodeId: NodeId,
+): string | undefined {
+  const { state } = world;
+  const service = services.find((one) => specOf(state, one).template.sleepsWithStack);
+  if (service === undefined) return undefined;
+  const task = { serviceId: service.id, template: specOf(state, service).template };
+  return stackElsewhereReason(state, stackPlaceOf(world, new ClusterUsage(state, false), task), nodeId);
 }
 
 function chooseNode({ world, view, group }: Input): NodeId | undefined {

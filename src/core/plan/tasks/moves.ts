@@ -203,6 +203,8 @@ export function reasonToMove(view: ClusterView, task: EvaluatedTask): string | u
   // A co-located task waits until its partner task has moved.
   if (node.availability === "drain" && typeof partnerTask !== "object") return `${node.name} is draining`;
   if (isOnShuttingDownNode && typeof partnerTask !== "object") return `${node.name} shuts down`;
+  const stackReason = typeof partnerTask === "object" ? undefined : view.stackMoveReason(task);
+  if (stackReason !== undefined) return stackReason;
   const status = view.nodeStatus(node.id);
   if (status === undefined) return undefined;
   const unmetConstraint = findUnmetConstraint(template.placement, node, status);

@@ -70,6 +70,7 @@ import {
 import { type PlacementRequest, placementRequest } from "../../place/placement-request.ts";
 import type { Preemption } from "../../place/preempt.ts";
 import { colocatedTask, schedulingContext } from "../../place/scheduling-context.ts";
+import { stackElsewhereReason, stackPlaceOf } from "../../place/stack-node.ts";
 import { FreeMemory } from "./free-memory.ts";
 import { blocksPlacement, handsOverData, tasksOfRemovedServices } from "./old-writers.ts";
 import { type EvaluatedTask, evaluateTask, type ServiceSnapshot } from "./service-snapshot.ts";
@@ -680,10 +681,11 @@ export class ClusterView {
   unavailableDataReason(owner: Pick<PlacementRequest, "serviceId" | "template" | "mode" | "slot">): string | undefined {
     // Reading `usage` is slow, and makes the service depend on every change in the cluster.
     if (
+      owner.template.sleepsWithStack !== true &&
       volumeNames(owner.template, owner.slot).length +
         folderPinsOf(this.#world.state).length +
         imageVolumePinsOf(this.#world.state).length ===
-      0
+        0
     )
       return undefined;
     return unavailableVolumeReason(this.#world, this.usage, owner);
@@ -733,6 +735,13 @@ export class ClusterView {
       .tasksInSlot(serviceId, slot)
       .some(({ replaces, desired }) => replaces === task.record.id && desired === "running");
     return isReplaced || this.wouldFit(service, specVersion, { slot }) ? `${node.name} ${failure.singular}` : undefined;
+  }
+
+  /** Returns the reason why a task must follow the rest of its stack, which sleeps on one node. */
+  stackMoveReason({ record: { serviceId, nodeId }, template }: EvaluatedTask): string | undefined {
+    if (template?.sleepsWithStack !== true || nodeId === undefined) return undefined;
+    const stackPlace = stackPlaceOf(this.#world, this.usage, { serviceId, template });
+    return stackElsewhereReason(this.#world.state, stackPlace, nodeId);
   }
 
   /** Returns the task that this slot must run next to (`x-davit.with`), or the reason why there is none. */
