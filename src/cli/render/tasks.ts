@@ -40,7 +40,7 @@ export function renderTasks(
     task.name,
     imageCell(shortImage(task.image)),
     task.node ?? "-",
-    paint(toneOf(task), formatTaskState(task)),
+    task.stackAsleep ? paint("quiet", "asleep") : paint(toneOf(task), formatTaskState(task)),
     formatAge(task.stateAt, nowMs),
     task.hostPorts.map(formatHostPort).join(" "),
     truncatedInPipe(sanitize(task.reason), MAX_REASON_WIDTH),

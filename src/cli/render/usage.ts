@@ -52,9 +52,10 @@ function resourceCells({
   memoryBytes,
   receivedBytesPerSecond,
   sentBytesPerSecond,
-}: UsageMetrics): readonly string[] {
+  stackAsleep,
+}: UsageMetrics & { readonly stackAsleep?: true }): readonly string[] {
   return [
-    cpuCores?.toFixed(2) ?? "-",
+    stackAsleep ? "asleep" : (cpuCores?.toFixed(2) ?? "-"),
     memoryBytes === undefined ? "-" : formatBytes(memoryBytes),
     ...[receivedBytesPerSecond, sentBytesPerSecond].map((rate) =>
       rate === undefined ? "-" : `${formatBytes(rate)}/s`,

@@ -28,6 +28,9 @@ const usageMetricsSchema = z.object({
 });
 export type UsageMetrics = Infer<typeof usageMetricsSchema>;
 
+/** Set while the tasks are frozen, because their whole stack is idle. */
+const stackAsleep = optional(z.literal(true));
+
 const usageSchema = z
   .object({
     at: timestamp,
@@ -36,8 +39,10 @@ const usageSchema = z
       z.object({ id: text, name: text, ...resourceFields, cpus: z.number(), memoryTotalBytes: z.number() }),
     ),
     /** Sums over the nodes that answered. */
-    services: z.array(z.object({ id: text, name: text, stack: optional(text), ...usageMetricsSchema.shape })),
-    tasks: z.array(z.object({ id: text, name: text, serviceId: text, nodeId: text, ...resourceFields })),
+    services: z.array(
+      z.object({ id: text, name: text, stack: optional(text), stackAsleep, ...usageMetricsSchema.shape }),
+    ),
+    tasks: z.array(z.object({ id: text, name: text, serviceId: text, nodeId: text, stackAsleep, ...resourceFields })),
     /** The nodes whose usage could not be collected. */
     missing: z.array(z.object({ node: text, reason: text })),
   })

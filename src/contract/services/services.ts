@@ -132,6 +132,8 @@ const serviceFields = {
   rolloutState: optional(z.enum(ROLLOUT_STATES)),
   /** Set if the service is scaled down because it was idle (scale to zero). */
   asleep: optional(z.literal(true)),
+  /** Set while its tasks are frozen, because their whole stack is idle. They still count as healthy. */
+  stackAsleep: optional(z.literal(true)),
   /** Set if the number of replicas follows the load. */
   autoscale: optional(autoscaleSpecSchema),
   /** The names of the nodes that the service stays on, because its data is in their folders. */

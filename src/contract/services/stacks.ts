@@ -20,6 +20,8 @@ const stackSchema = z
     /** The number of services that a user has stopped. */
     stopped: optional(integer),
     state: z.enum(["healthy", "converging", "waiting"]),
+    /** Set while the stack's tasks are frozen, because it is idle. That does not change `state`. */
+    asleep: optional(z.literal(true)),
     /** Set for a preview (a temporary stack): the time at which the stack and its own volumes are removed. */
     expiresAt: optional(timestamp),
   })

@@ -65,6 +65,8 @@ export const taskSchema = z
      * unreachable nodes). `state` may then be stale, and `healthy` is absent.
      */
     nodeSilent: optional(z.literal(true)),
+    /** Set while the task is frozen, because its whole stack is idle. It still counts as running and healthy. */
+    stackAsleep: optional(z.literal(true)),
     address: optional(text),
     hostPorts: z.array(hostPortSchema),
     /** The IDs of the generic resources that the task holds exclusively on its node. */

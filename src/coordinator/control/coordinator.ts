@@ -418,7 +418,10 @@ export class Coordinator {
       onTaskStatuses: (id, frame) => this.#reports.addTaskStatuses(id, frame.tasks, frame.removedTaskIds),
       onNodeReport: (id, nodeReport) => this.#reports.addNodeReport(id, nodeReport),
       onMetrics: (id, frame) => void this.#metrics.set(id, frame.metrics),
-      onActivity: (id, frame) => this.#scaleToZero.recordActivity(id, frame),
+      onActivity: (id, frame) => {
+        this.#scaleToZero.recordActivity(id, frame);
+        this.#sessions.passOnRequests(this.#input.queue.state, id, frame.waiting);
+      },
       onProgress: (id, progress) => {
         if (progress.routesApplied !== undefined)
           this.#connections.set(id, {

@@ -2,9 +2,10 @@
 // that plan have not changed since. A needless plan is cheap, but a wrongly skipped plan leaves work undone. The cache
 // is therefore cleared after any change with unknown effects. Every service is also rechecked periodically.
 
+import { deepEqual } from "#core/base/canonical.ts";
 import type { NodeId } from "#core/base/ids.ts";
 import { mainServiceOf } from "#core/facts/services/sidecars.ts";
-import type { Change, Task } from "#core/model/records.ts";
+import type { Change, NodeStatus, Task } from "#core/model/records.ts";
 import type { Presence, State, World } from "#core/model/world.ts";
 import type { UpToDateService } from "#core/plan/plan.ts";
 
@@ -20,11 +21,13 @@ export class UpToDateServices {
   readonly #clusterDependentIds = new Set<string>();
   /** Maps task IDs to service IDs, because task statuses and task deletions carry no service ID. */
   readonly #serviceIdByTask = new Map<string, string>();
+  readonly #nodeStatuses: Map<string, NodeStatus>;
   #presence: ReadonlyMap<NodeId, Presence> = new Map();
   #failoverSuspended = false;
   #shuttingDown: ReadonlySet<NodeId> = new Set();
 
   constructor(state: State) {
+    this.#nodeStatuses = new Map(state.nodeStatus);
     for (const task of state.task.values()) this.#serviceIdByTask.set(task.id, task.serviceId);
   }
 
@@ -132,6 +135,9 @@ export class UpToDateServices {
           // These keys start with the service ID.
           this.#upToDate.delete(id.split("/")[0] ?? "");
           break;
+        case "nodeStatus":
+          this.#trackNodeStatus(id, change.op === "put" ? change.record : undefined);
+          break;
         // Only cluster-wide plans can depend on these records, and those plans were invalidated above.
         case "deployment":
         case "volumePin":
@@ -148,6 +154,14 @@ export class UpToDateServices {
           this.clear();
       }
     }
+  }
+
+  /** Stacks fall asleep and wake all day, and no plan depends on that. */
+  #trackNodeStatus(id: string, status: NodeStatus | undefined): void {
+    const [before, after] = [this.#nodeStatuses.get(id), status].map((one) => one && { ...one, sleepingStacks: [] });
+    if (!deepEqual(before, after)) this.clear();
+    if (status === undefined) this.#nodeStatuses.delete(id);
+    else this.#nodeStatuses.set(id, status);
   }
 
   #trackTask(id: string, task: Task | undefined): void {

@@ -5,7 +5,7 @@
 
 import { hasLostAttempt } from "#core/assignments/merge-status.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
-import type { NodeId, TaskId } from "#core/base/ids.ts";
+import type { NodeId, ServiceId, TaskId } from "#core/base/ids.ts";
 import { jsonBytes } from "#core/base/sizes.ts";
 import { isEdgeNode, leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { isOutdated } from "#core/model/features.ts";
@@ -348,6 +348,10 @@ export class NodeSession {
   /** Reports to a node that is shutting down how many of its tasks are still moving to other nodes. */
   sendMovingTaskCount(tasks: number): void {
     if (this.#closeReason === undefined) this.#stream.send({ type: "shutdownProgress", tasks });
+  }
+
+  sendRequested(serviceIds: readonly ServiceId[]): void {
+    if (this.#closeReason === undefined) this.#stream.send({ type: "requested", serviceIds });
   }
 
   sendPause(remainingMs: number): void {

@@ -4,8 +4,9 @@
 
 import { versionChangeOf } from "#core/assignments/version-changes.ts";
 import { type ConnectionFailure, DavitError, NodeConnectionError, reasonOf } from "#core/base/errors.ts";
-import { asId, type NodeId } from "#core/base/ids.ts";
+import { asId, type NodeId, type ServiceId } from "#core/base/ids.ts";
 import { isEdgeNode, leaseMsOf } from "#core/facts/nodes/sites.ts";
+import { requestsByNode } from "#core/facts/stacks/sleeping-stacks.ts";
 import { nodesWith } from "#core/facts/volumes/copies.ts";
 import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { Change, Node, ServiceVersion } from "#core/model/records.ts";
@@ -223,6 +224,12 @@ export class Sessions {
   /** Reports to a node that is shutting down how many of its tasks are still moving to other nodes. */
   sendMovingTaskCount(id: NodeId, taskCount: number): void {
     this.#connections.get(id)?.session?.sendMovingTaskCount(taskCount);
+  }
+
+  /** Tells the nodes of stacks that sleep that connections are waiting for these services on the node `from`. */
+  passOnRequests(state: State, from: NodeId, waiting: readonly ServiceId[]): void {
+    for (const [id, serviceIds] of requestsByNode(state, waiting))
+      if (id !== from) this.#connections.get(id)?.session?.sendRequested(serviceIds);
   }
 
   #sendPause(remainingMs: number): void {

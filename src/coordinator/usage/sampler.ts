@@ -89,6 +89,6 @@ export function createSampler(
     const samples = await Promise.all([...world().state.node.values()].map(sampleOrReuse));
     onSamples?.(samples.filter(({ node, atBootMs }) => atBootMs !== lastSamples.get(node.id)?.atBootMs));
     lastSamples = new Map(samples.map((entry) => [entry.node.id, entry]));
-    return usageView(world().state, samples, toIsoTime(clock.nowMs()));
+    return usageView(world(), samples, toIsoTime(clock.nowMs()));
   };
 }

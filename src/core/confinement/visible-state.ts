@@ -47,7 +47,10 @@ export function visibleState(state: State, pattern: string): State {
       .map(({ value }) => ({ id: value, sealed: "", isText: false })),
   );
   add("node", [...state.node.values()].map(visibleNode));
-  add("nodeStatus", [...state.nodeStatus.values()].map(visibleNodeStatus));
+  add(
+    "nodeStatus",
+    [...state.nodeStatus.values()].map((status) => visibleNodeStatus(status, pattern)),
+  );
   add("authority", state.authority.values());
   add(
     "userToken",
@@ -152,14 +155,16 @@ function visibleNode({ meshEndpoint: _meshEndpoint, gateway: _gateway, ...node }
   return { ...node, address: { host: "", port: 22 }, hostKey: "", agentKey: "", jump: [] };
 }
 
-function visibleNodeStatus(status: NodeStatus): NodeStatus {
+function visibleNodeStatus(status: NodeStatus, pattern: string): NodeStatus {
   const {
     listeners: _listeners,
     networkError: _error,
     ingressFault: _fault,
     meshCheck: _meshCheck,
     growth: _growth,
+    sleepingStacks = [],
     ...rest
   } = status;
-  return { ...rest, reachedGateways: [] };
+  const ownStacks = sleepingStacks.filter((stack) => matchesStack(pattern, stack));
+  return { ...rest, reachedGateways: [], ...(ownStacks.length > 0 && { sleepingStacks: ownStacks }) };
 }

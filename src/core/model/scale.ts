@@ -1,5 +1,6 @@
 // Calculates the number of replicas of a service that can sleep (scale to zero) when idle, or scales with its load. Pure.
 
+import { isPort } from "./network/published-port.ts";
 import type { Service } from "./records.ts";
 import type { AutoscaleSpec, ServiceMode, ServiceSpec, TaskTemplate } from "./services/service-spec.ts";
 
@@ -42,6 +43,15 @@ export function withoutIdleReplicas<Kind extends Pick<Service, "idleReplicas">>(
 export function withStackIdle(spec: ServiceSpec, stackIdleMs: number | undefined): ServiceSpec {
   if (stackIdleMs === undefined) return spec;
   return { ...spec, stackIdleMs, template: { ...spec.template, sleepsWithStack: true } };
+}
+
+/** Returns the TCP ports at which every node holds connections while the service has no ready task. */
+export function wakePortsOf({ scale, template, mode, ingress = [] }: ServiceSpec): readonly number[] {
+  if (template.sleepsWithStack !== true || mode.kind !== "replicated") return scale?.ports.filter(isPort) ?? [];
+  const routed = ingress.filter(({ redirectTo }) => redirectTo === undefined).map(({ port }) => port);
+  const published = template.ports.filter((port) => port.protocol === "tcp" && port.mode !== "host");
+  const ports = [...new Set([...routed, ...published.map(({ target }) => target)])].filter(isPort);
+  return ports.slice(0, MAX_WAKE_PORTS).sort((a, b) => a - b);
 }
 
 /** Limits a number of replicas to the range that an autoscaled service may have while it is not scaled to zero. */

@@ -15,12 +15,15 @@ import type { State, World } from "../model/world.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
 
-/** A volume or a folder that a service can use only on one of these nodes. Sent files can follow it elsewhere. */
+/**
+ * Data that a service can use only on one of these nodes. Sent files follow their service by themselves, a user can
+ * move a volume, and a folder of the host or an image's volume stays.
+ */
 export type StackData = {
+  readonly kind: "sentFiles" | "volume" | "folder";
   readonly service: string;
   readonly name: string;
   readonly nodeIds: readonly NodeId[];
-  readonly canFollow: boolean;
 };
 
 export type StackPlace = {
@@ -42,18 +45,17 @@ export function stackPlaceOf(
   const members = cluster.sleepingMembersOf(stack);
   if (members.length === 0) return undefined;
   const allData = stackDataOf(world.state, cluster, members);
-  const data = allData.filter(({ canFollow }) => !canFollow);
+  const data = allData.filter(({ kind }) => kind !== "sentFiles");
   const suits = (id: NodeId): boolean => canTakeStack(world, members, id);
   const taskNodeIds = cluster.newestTaskNodesOf(stack);
-  const [first] = data;
-  if (first === undefined) {
+  if (data.length === 0) {
     const nodeId = [...taskNodeIds, ...allData.flatMap(({ nodeIds }) => nodeIds)].find(suits);
     return { stack, members, ...(nodeId && { nodeId }) };
   }
   // A restore of one volume can leave the data on two nodes. A stack that runs apart is better than one that waits.
   const common = nodesWithAll(data);
   if (common.length === 0 && data.some(({ service }) => service === name)) return undefined;
-  const choices = common.length > 0 ? common : first.nodeIds;
+  const choices = common.length > 0 ? common : data.flatMap(({ nodeIds }) => nodeIds);
   const nodeId = [...taskNodeIds, ...choices].find((id) => choices.includes(id) && suits(id)) ?? choices[0];
   return { stack, members, ...(nodeId && { nodeId }), isTiedByData: true };
 }
@@ -62,16 +64,16 @@ export function stackPlaceOf(
 export function stackDataOf(state: State, cluster: ClusterUsage, members: readonly Member[]): readonly StackData[] {
   const dataOf = ({ service, spec: { template } }: Member, slot: number): readonly StackData[] => [
     ...cluster.pinnedVolumesOf(volumeNames(template, slot)).map((pin) => {
-      const canFollow = isConfiguration(state, pin.volume);
-      const target = canFollow ? transferOf(state, pin.volume.id)?.to : undefined;
+      const kind = isConfiguration(state, pin.volume) ? "sentFiles" : "volume";
+      const target = kind === "sentFiles" ? transferOf(state, pin.volume.id)?.to : undefined;
       const nodeIds = target ? [target] : cluster.dataNodesFor(pin, { serviceId: service.id, slot });
-      return { service: service.name, name: `volume ${pin.volume.name}`, nodeIds, canFollow };
+      return { kind, service: service.name, name: `volume ${pin.volume.name}`, nodeIds } as const;
     }),
     ...folderTiesOf(state, { serviceId: service.id, template, slot }, []).map(({ path, pins }) => ({
+      kind: "folder" as const,
       service: service.name,
       name: `${path} of ${service.name}`,
       nodeIds: pins.map((pin) => nodeOfPin(state, pin)?.id ?? pin.nodeId),
-      canFollow: false,
     })),
   ];
   return members

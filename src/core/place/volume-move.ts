@@ -7,6 +7,7 @@ import { isHiddenFrom } from "../facts/access/confined-stacks.ts";
 import { nodeName } from "../facts/nodes/nodes.ts";
 import { mainSiteNodes } from "../facts/nodes/sites.ts";
 import { specOf } from "../facts/services/current-version.ts";
+import type { Member } from "../facts/stacks/companions.ts";
 import { sleepingMembersOf, unmetStackNeed } from "../facts/stacks/sleeping-stacks.ts";
 import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
 import { hasOtherDataOn, OTHER_DATA_REASON } from "../facts/volumes/volume-replicas.ts";
@@ -18,6 +19,7 @@ import { ClusterUsage } from "./cluster-usage.ts";
 import { explainPlacement, place, unavailabilityOf } from "./place.ts";
 import { placementRequest } from "./placement-request.ts";
 import { colocatedTask } from "./scheduling-context.ts";
+import { stackDataOf } from "./stack-node.ts";
 
 const FOREIGN_SERVICE_REASON = "a service of another stack needs the volume, and cannot run there";
 
@@ -118,11 +120,19 @@ export function targetNodeProblem(
   return sleepingStackProblem(state, movingVolumes, to);
 }
 
+function sleepingStacksMounting(
+  state: State,
+  volumes: readonly Volume[],
+): readonly (readonly [string, readonly Member[]])[] {
+  return [...sleepingMembersOf(state)].filter(([, members]) =>
+    members.some(({ service }) => volumes.some((volume) => mountsVolume(state, service, volume))),
+  );
+}
+
 /** All services of a stack that sleeps must follow its volumes, also those that mount none of them. */
 function sleepingStackProblem(state: State, volumes: readonly Volume[], to: NodeId): string | undefined {
   const node = state.node.get(to);
-  for (const [stack, members] of sleepingMembersOf(state)) {
-    if (!members.some(({ service }) => volumes.some((volume) => mountsVolume(state, service, volume)))) continue;
+  for (const [stack, members] of sleepingStacksMounting(state, volumes)) {
     const need = node && unmetStackNeed(state, members, node);
     if (need === undefined) continue;
     if (volumes.some((volume) => isHiddenFrom(state, volume.stack, stack))) return FOREIGN_SERVICE_REASON;
@@ -133,7 +143,7 @@ function sleepingStackProblem(state: State, volumes: readonly Volume[], to: Node
 
 /**
  * Returns why `x-davit.with` would keep a service from following its volumes to the node. A partner that mounts one of
- * them moves too, as does the service of a sidecar.
+ * them moves too, as does the service of a sidecar. In a stack that sleeps, a folder of any service keeps them all.
  */
 export function partnerProblem(world: World, volumes: readonly Volume[], to: NodeId): string | undefined {
   const { state } = world;
@@ -150,6 +160,14 @@ export function partnerProblem(world: World, volumes: readonly Volume[], to: Nod
     if (cluster.sidecarsOf(task.serviceId).some((sidecar) => sidecar.service.id === service.id)) continue;
     if (volumes.some(({ stack }) => isHiddenFrom(state, stack, service.stack))) return FOREIGN_SERVICE_REASON;
     return `${service.name} must run with ${partner} (x-davit.with), which is on ${nodeName(state, task.nodeId)}: move ${partner} first, for example with a constraint`;
+  }
+  for (const [stack, members] of sleepingStacksMounting(state, volumes)) {
+    const folder = stackDataOf(state, cluster, members).find(
+      ({ kind, nodeIds }) => kind === "folder" && !nodeIds.includes(to),
+    );
+    if (folder === undefined) continue;
+    if (volumes.some((volume) => isHiddenFrom(state, volume.stack, stack))) return FOREIGN_SERVICE_REASON;
+    return `all of stack ${stack} must run there (x-davit.idle), and davit does not move the data in ${folder.name}`;
   }
   return undefined;
 }

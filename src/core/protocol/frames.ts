@@ -244,6 +244,8 @@ export type ActivityFrame = {
   readonly waiting: readonly ServiceId[];
   readonly active: readonly ServiceId[];
 };
+/** Says that connections are waiting on another node for these services, so that their stacks start first. */
+export type RequestedFrame = { readonly type: "requested"; readonly serviceIds: readonly ServiceId[] };
 /**
  * Says for how long containers stay paused at most, or 0 if none is paused any more. An agent reports that for its node,
  * and the coordinator for the cluster.
@@ -321,6 +323,7 @@ export type CoordinatorFrame =
   | ConfigUnavailable
   | KeptImagesFrame
   | PauseFrame
+  | RequestedFrame
   | ShutdownProgressFrame
   | ByeFrame;
 export type Frame = AgentFrame | CoordinatorFrame;

@@ -11,7 +11,12 @@ import { versionsOf } from "../facts/services/versions.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
 import type { MissingService, ServiceUses } from "../model/cluster/restore.ts";
 import { functionStackName, isServerlessFunction } from "../model/functions/function.ts";
-import type { IngressRoutes, RoutesSection, ServiceRoutes } from "../model/network/routes.ts";
+import {
+  type IngressRoutes,
+  type RoutesSection,
+  type ServiceRoutes,
+  scalesDownWhenIdle,
+} from "../model/network/routes.ts";
 import type { Service } from "../model/records.ts";
 import { withoutOneOffSuffix } from "../model/services/one-off-name.ts";
 import { isJobMode } from "../model/services/service-spec.ts";
@@ -100,7 +105,11 @@ function kindOf(section: ServiceRoutes | undefined, task: TaskAssignment | undef
   // Neither a job nor a service with `endpoint_mode: dnsrr` has an address.
   if (task === undefined && section?.address === undefined) return "job or service";
   if (section?.stack?.startsWith(functionStackName("")) === true) return "function";
-  return section?.waking === undefined ? "service" : "sleeping service";
+  return idlePortsOf(section) === undefined ? "service" : "sleeping service";
+}
+
+function idlePortsOf(section: ServiceRoutes | undefined): ServiceRoutes["waking"] {
+  return section !== undefined && scalesDownWhenIdle(section) ? section.waking : undefined;
 }
 
 function urlsOf(ingress: IngressRoutes | undefined): readonly string[] {
@@ -170,7 +179,7 @@ function differentSettings({ state, routes }: ComparisonInput, id: ServiceId): r
     ["its newest maintenance setting", reportedIngress?.maintenance === true, restoredIngress?.maintenance === true],
     [`its newest published ports (${portsOf(reported).join(", ") || "none"})`, reported.ports, restored.ports],
     ["its newest network policy", policyOf(reported), policyOf(restored)],
-    ["its newest settings for scaling to zero", reported.waking, restored.waking],
+    ["its newest settings for scaling to zero", idlePortsOf(reported), idlePortsOf(restored)],
   ];
   return settings.flatMap(([name, a, b]) => (deepEqual(a, b) ? [] : name));
 }

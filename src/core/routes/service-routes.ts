@@ -9,9 +9,10 @@ import { confinedPatternsOf, hasConfinedWriter } from "../facts/access/confined-
 import { own } from "../grants/container-rules.ts";
 import { findMissingGrants } from "../grants/missing-grants.ts";
 import { StackScope } from "../grants/stack-scope.ts";
-import { bindablePorts, isPort, publishedPortsOf, withoutIpv6Wildcard } from "../model/network/published-port.ts";
+import { bindablePorts, publishedPortsOf, withoutIpv6Wildcard } from "../model/network/published-port.ts";
 import type { Endpoint, PolicyRule, ServiceRoutes } from "../model/network/routes.ts";
-import type { ServiceVersion, Task } from "../model/records.ts";
+import type { Service, ServiceVersion, Task } from "../model/records.ts";
+import { desiredReplicas, wakePortsOf } from "../model/scale.ts";
 import { withoutOneOffSuffix } from "../model/services/one-off-name.ts";
 import {
   type AllowedCaller,
@@ -56,6 +57,7 @@ export function buildServiceSection(
   const endpoints = endpointsOf(state, endpointTasks, spec, versions);
   const mayHold = service !== undefined && !isJobMode(spec.mode) && holdsConnections(spec);
   const gap = mayHold ? connectionGapOf(state, service, tasks, endpoints) : undefined;
+  const absence = isJobMode(spec.mode) ? undefined : absenceOf(state, tasks);
   return {
     kind: "service",
     serviceId,
@@ -74,15 +76,26 @@ export function buildServiceSection(
         ? []
         : bindablePorts(publishedPortsOf(spec.template.ports, service.ports ?? []).map(withoutIpv6Wildcard)),
     namedPorts: namedPortsOf(spec.template.ports),
-    ...(spec.scale === undefined || service === undefined || service.stopped === true
-      ? {}
-      : { waking: spec.scale.ports.filter(isPort) }),
+    ...wakingFields(service, spec, absence),
     ...(spec.scale?.sleep === "light" && service?.idleReplicas !== undefined ? { isFrozen: true } : {}),
     ...(spec.reach?.policy === undefined ? {} : { policy: policyRulesOf(state, spec.reach.policy) }),
     ...(gap && { gap }),
-    ...optionalField("absence", isJobMode(spec.mode) ? undefined : absenceOf(state, tasks)),
+    ...optionalField("absence", absence),
     endpoints,
   };
+}
+
+/** The clients of a stack that sleeps wait only for a task that may still start. Otherwise they get their error at once. */
+function wakingFields(
+  service: Service | undefined,
+  spec: ServiceSpec,
+  absence: ServiceRoutes["absence"],
+): Pick<ServiceRoutes, "waking" | "sleepsWithStack"> {
+  if (service === undefined || service.stopped === true) return {};
+  const waking = wakePortsOf(spec);
+  if (spec.template.sleepsWithStack !== true) return spec.scale === undefined ? {} : { waking };
+  const mayStart = desiredReplicas(service) !== 0 && absence !== "ended" && absence !== "lost";
+  return mayStart && waking.length > 0 ? { waking, sleepsWithStack: true } : {};
 }
 
 function endpointsOf(

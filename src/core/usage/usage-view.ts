@@ -3,10 +3,11 @@
 import type { UsageMetrics, UsageView } from "#contract/monitoring/usage.ts";
 import { byName } from "../base/compare.ts";
 import { taskName } from "../facts/services/tasks.ts";
+import { isAsleepWithStack } from "../facts/stacks/sleeping-stacks.ts";
 import type { Counters, UsageReading } from "../model/nodes/usage-counters.ts";
 import type { Node } from "../model/records.ts";
 import { desiredReplicas } from "../model/scale.ts";
-import { type State, versionKey } from "../model/world.ts";
+import { type State, versionKey, type World } from "../model/world.ts";
 import { metricsBetween, sumMetrics } from "./metrics.ts";
 import { assignedTasksInReading } from "./reading.ts";
 
@@ -27,15 +28,20 @@ export function canComputeRates(before: UsageReading, after: UsageReading, maxIn
 }
 
 /** Builds the usage view. Each list is sorted by name. */
-export function usageView(state: State, samples: readonly NodeSample[], at: string): UsageView {
+export function usageView(world: World, samples: readonly NodeSample[], at: string): UsageView {
+  const { state } = world;
+  const asleep = [...state.task.values()].filter((task) => isAsleepWithStack(world, task));
+  const asleepIds = new Set<string>(asleep.flatMap(({ id, serviceId }) => [id, serviceId]));
+  const withSleep = <Row extends { readonly id: string }>(row: Row): Row =>
+    asleepIds.has(row.id) ? { ...row, stackAsleep: true } : row;
   const sorted = samples.toSorted((a, b) => byName(a.node, b.node));
   const pairs = sorted.filter((sample) => "after" in sample);
   const tasks = pairs.flatMap((pair) => taskUsage(state, pair)).sort(byName);
   return {
     at,
     nodes: pairs.map((pair) => nodeUsage(state, pair)),
-    services: serviceUsage(state, pairs, tasks).toSorted(byName),
-    tasks,
+    services: serviceUsage(state, pairs, tasks).toSorted(byName).map(withSleep),
+    tasks: tasks.map(withSleep),
     missing: sorted.flatMap((sample) => ("after" in sample ? [] : [{ node: sample.node.name, reason: sample.reason }])),
   };
 }

@@ -67,6 +67,8 @@ export function stackStatus(cluster: Cluster, services: readonly ServiceView[]):
       (kind === "service" || kind === "job") && services.some((service) => service.name === name),
   );
   if (isOk && hasProblem) return ["warn", "has a problem"];
+  // Its migrations have finished, and other services may be stopped.
+  if (tone === "quiet" && services.some(({ stackAsleep }) => stackAsleep)) return ["quiet", "asleep"];
   const count = statuses.filter((status) => status[1] === label).length;
   const appliesToAll = isOk || count === statuses.length;
   return [tone, appliesToAll ? label : `${label}: ${count} of ${statuses.length} services`];

@@ -24,6 +24,7 @@ export function taskStatus(task: TaskView): Status {
   if (task.desired !== "running" || task.isDeregistering === true) return ["quiet", "stopping"];
   if (state === "ready") return ["busy", "prepared"];
   if (state !== "running") return [state === "pending" ? "warn" : "busy", state];
+  if (task.stackAsleep === true) return ["quiet", "asleep"];
   if (healthy === undefined) return ["busy", "starting"];
   return healthy ? ["good", "healthy"] : ["bad", "unhealthy"];
 }
@@ -46,7 +47,7 @@ export function serviceStatus(cluster: Cluster, service: ServiceView): Status {
   if (service.problem !== undefined) return ["warn", "has a problem"];
   if (service.maintenance === true) return ["warn", "maintenance"];
   if (desired === 0 || service.asleep === true) return ["quiet", service.asleep === true ? "asleep" : "stopped"];
-  if (healthy >= desired) return ["good", "healthy"];
+  if (healthy >= desired) return service.stackAsleep === true ? ["quiet", "asleep"] : ["good", "healthy"];
   const tasks = cluster.tasksByService.get(id);
   if (tasks === undefined || tasks.every(({ state }) => state === "pending")) return ["warn", "waiting"];
   return tasks.every(({ state }) => state === "complete") ? ["quiet", "finished"] : ["busy", "starting"];

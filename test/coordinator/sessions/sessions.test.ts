@@ -3,10 +3,12 @@
 
 import { expect, test } from "vitest";
 import { MAX_TURN_WAIT_MS, Sessions } from "#coordinator/sessions/sessions.ts";
+import { asId } from "#core/base/ids.ts";
 import { type AgentFrame, HANDSHAKE_VERSION } from "#core/protocol/frames.ts";
 import { CoordinatorSide, createKeys } from "#test/agent/coordinator-side.ts";
 import { createLink, type Link, until } from "#test/agent/link.ts";
 import { nodeId, nodes } from "#test/core/place/placing.ts";
+import { on, Site } from "#test/core/sleeping-stacks/site.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 const WELCOME = { type: "welcome", node: {}, tasks: [], assignmentHashes: {} } as unknown as AgentFrame;
@@ -96,3 +98,16 @@ test.each([
     expect(updatedCount()).toBe(nodeCount);
   },
 );
+
+test("a node hears when connections wait on another node for its stack that sleeps", async () => {
+  const { links, sessions } = await startSessions(2);
+  await until("both are connected", () => ["n1", "n2"].every((name) => sessions.isOpen(nodeId(name))));
+  const site = new Site();
+  site.deployFile({ web: on("node.hostname == n2") });
+  const serviceIds = [asId<"service">(site.idOf("web"))];
+  for (const from of ["n1", "n2"]) sessions.passOnRequests(site.state, nodeId(from), serviceIds);
+  expect(links.map(({ coordinator }) => coordinator.sent.filter(({ type }) => type === "requested"))).toEqual([
+    [],
+    [{ type: "requested", serviceIds }],
+  ]);
+});

@@ -187,6 +187,8 @@ export class AgentSession implements OpenSession {
         return this.#shared.onKeptImages(frame.images);
       case "pause":
         return this.#shared.onClusterPause(frame.remainingMs);
+      case "requested":
+        return this.#shared.onServicesRequested(frame.serviceIds);
       case "shutdownProgress":
         return this.#shared.onTasksMoving(frame.tasks);
       case "bye":

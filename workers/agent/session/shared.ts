@@ -1,6 +1,7 @@
 // Defines the interfaces between an agent session and its surroundings: the control stream, and the state that all
 // sessions share. AgentCore and the Unix socket adapter implement them, and so can the simulator.
 
+import type { ServiceId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { VoteStore } from "#core/pair/vote-store.ts";
 import type { AgentFrame, CoordinatorFrame, RefuseFrame, Welcome } from "#core/protocol/frames.ts";
@@ -80,6 +81,8 @@ export interface SharedSessionState {
   onRoutesReceived(): void;
   /** Called during a host shutdown, with the number of tasks that are still moving to other nodes. */
   onTasksMoving(taskCount: number): void;
+  /** Called when connections are waiting for these services on another node. */
+  onServicesRequested(serviceIds: readonly ServiceId[]): void;
   /** Called when a container on any node is paused or resumed. */
   onClusterPause(remainingMs: number): void;
   /** Called with the images that the node must keep, in response to "keptImagesRequest". */

@@ -248,6 +248,7 @@ function stackView(name: string, services: readonly ServiceView[], expiresAtMs: 
     ...(completed === 0 ? {} : { completed }),
     ...(stopped === 0 ? {} : { stopped }),
     state,
+    ...(services.some(({ stackAsleep }) => stackAsleep) && { asleep: true as const }),
     ...expiryField(expiresAtMs),
   };
 }

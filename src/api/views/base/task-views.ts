@@ -12,6 +12,7 @@ import {
   displayStateOf,
   taskName,
 } from "#core/facts/services/tasks.ts";
+import { isAsleepWithStack } from "#core/facts/stacks/sleeping-stacks.ts";
 import type { Node, Task, TaskState, TaskStatus } from "#core/model/records.ts";
 import { versionKey, type World } from "#core/model/world.ts";
 import { toIsoTime } from "./view-helpers.ts";
@@ -51,6 +52,7 @@ export function taskView(world: World, task: Task): TaskView {
     ...(isUnreachableWithoutFailover(world, task)
       ? { nodeSilent: true as const }
       : optionalField("healthy", healthOf(status))),
+    ...(isAsleepWithStack(world, task) && { stackAsleep: true as const }),
     ...optionalField("exitCode", status?.exitCode),
     ...optionalField("nodeId", nodeId),
     ...optionalField("node", nodeId === undefined ? undefined : state.node.get(nodeId)?.name),

@@ -25,6 +25,7 @@ import {
   taskName,
 } from "#core/facts/services/tasks.ts";
 import { versionsOf } from "#core/facts/services/versions.ts";
+import { isAsleepWithStack } from "#core/facts/stacks/sleeping-stacks.ts";
 import { folderNodeNamesOf } from "#core/facts/volumes/host-folders.ts";
 import { dataOf } from "#core/facts/volumes/task-data.ts";
 import { publishedPortsOf } from "#core/model/network/published-port.ts";
@@ -178,6 +179,7 @@ export function serviceView(
     ...optionalField("updateStatus", updateStatus),
     ...optionalField("rolloutState", rollout?.state),
     ...(service.idleReplicas === undefined ? {} : { asleep: true as const }),
+    ...(activeTasks.some((task) => isAsleepWithStack(world, task)) && { stackAsleep: true as const }),
     ...optionalField("autoscale", version.spec.autoscale),
     ...hostDataField(state, service),
     ...folderNodesField(service.keepsHostTies && folderNodeNamesOf(state, service, version.spec)),

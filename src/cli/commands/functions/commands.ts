@@ -194,7 +194,7 @@ const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
       );
     const rows = functions.map(({ name, service, job, urls }) => [
       name,
-      service.asleep === true ? "asleep" : `${service.healthy}/${service.desired}`,
+      (service.asleep ?? service.stackAsleep) ? "asleep" : `${service.healthy}/${service.desired}`,
       String(service.version),
       [...urls, ...service.ports.map(({ published }) => `port ${published.from}`)].join(", "),
       service.name,

@@ -26,6 +26,7 @@ CPU      busy cores: 0.50 is half of one core
 MEMORY   without cached files that the kernel can drop
 IN, OUT  network traffic
 REQ/S    requests through ingress routes; 5XX/S: failed requests
+asleep   frozen, because the whole stack is idle
 -        not measured`,
   },
   parameters: {

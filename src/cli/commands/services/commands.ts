@@ -88,6 +88,7 @@ export function renderServices(services: readonly ServiceView[], width?: number)
       [
         ...(service.stopped === true ? ["stopped"] : []),
         ...(service.asleep === true ? ["scaled down: no connections"] : []),
+        ...(service.stackAsleep === true ? ["asleep: its stack is idle"] : []),
         ...service.waiting,
       ].join("; "),
       80,

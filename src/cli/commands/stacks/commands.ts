@@ -39,15 +39,19 @@ const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     if (stacks.length === 0)
       return printResult(this, "there are no stacks yet; create one with `davit deploy -f compose.yaml`");
     const hasPreviews = stacks.some(({ expiresAt }) => expiresAt !== undefined);
-    const rows = stacks.map(({ name, services, healthy, desired, state, completed, stopped, expiresAt = "" }) => [
-      name,
-      String(services),
-      { pipe: `${healthy}/${desired}`, terminal: `${healthy}/${expectedTaskCount({ desired, completed })}` },
-      [state, ...(completed ? [`(${completed} completed)`] : []), ...(stopped ? [`(${stopped} stopped)`] : [])].join(
-        " ",
-      ),
-      ...(hasPreviews ? [expiresAt] : []),
-    ]);
+    const rows = stacks.map(
+      ({ name, services, healthy, desired, state, completed, stopped, asleep, expiresAt = "" }) => [
+        name,
+        String(services),
+        { pipe: `${healthy}/${desired}`, terminal: `${healthy}/${expectedTaskCount({ desired, completed })}` },
+        [
+          asleep && state === "healthy" ? "asleep" : state,
+          ...(completed ? [`(${completed} completed)`] : []),
+          ...(stopped ? [`(${stopped} stopped)`] : []),
+        ].join(" "),
+        ...(hasPreviews ? [expiresAt] : []),
+      ],
+    );
     printResult(
       this,
       renderTable(

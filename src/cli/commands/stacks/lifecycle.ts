@@ -58,7 +58,7 @@ export const stop = buildCommand<Flags, string[], CliContext>({
 });
 
 export const start = buildCommand<Flags, string[], CliContext>({
-  docs: { brief: "start stopped, sleeping or exited services of this folder's stack" },
+  docs: { brief: "start stopped, scaled-down or exited services of this folder's stack" },
   parameters: PARAMETERS,
   async func(flags, ...names) {
     await requireOwnStack(this, flags, names);
@@ -94,9 +94,10 @@ async function hasExitedTasksOnly(
   return tasks.length > 0 && tasks.every((task) => task.state === "complete" || hasAttemptFailed(task));
 }
 
-function describeStart({ name, mode, stopped, asleep }: ServiceView): string {
+function describeStart({ name, mode, stopped, asleep, stackAsleep }: ServiceView): string {
   if (mode.kind === "replicated" && mode.replicas === 0)
     return `${name} has 0 replicas; to run it: \`davit service scale ${name}=1\``;
+  if (stackAsleep === true) return `${name} is not stopped: its stack is asleep, and the next connection wakes it`;
   return stopped === true || asleep === true ? `starting ${name}` : `${name} is not stopped`;
 }
 

@@ -77,7 +77,7 @@ type StackNodes = { readonly members: readonly Member[]; readonly nodes: readonl
 function nodesForStack(state: State, stack: string): StackNodes {
   const members = sleepingMembersOf(state).get(stack) ?? [];
   if (members.length === 0) return { members, nodes: [] };
-  const data = stackDataOf(state, new ClusterUsage(state, false), members).filter(({ canFollow }) => !canFollow);
+  const data = stackDataOf(state, new ClusterUsage(state, false), members).filter(({ kind }) => kind !== "sentFiles");
   const dataNodeIds = nodesWithAll(data);
   if (data.length > 0 && dataNodeIds.length === 0) return { members, nodes: [], problem: describeSplit(state, data) };
   const candidates = [...state.node.values()].filter(({ id }) => data.length === 0 || dataNodeIds.includes(id));

@@ -2,6 +2,7 @@
 // one transaction, so one stack's rules delay those of the others. Settings multiply here, so the limits on tasks, ports
 // and bytes do not bound the result. Pure.
 
+import { wakePortsOf } from "../../model/scale.ts";
 import type { ServiceSpec } from "../../model/services/service-spec.ts";
 
 /** A set counts as this many rules, because the kernel's time to load sets grows with the square of their number. */
@@ -29,11 +30,12 @@ export function countNetworkRules(services: readonly RuleSource[], networkCount:
   return count;
 }
 
-function balancingRules({ spec: { template, reach, scale }, tasks }: RuleSource): number {
+function balancingRules({ spec, tasks }: RuleSource): number {
+  const { template, reach } = spec;
   const chains = 1 + template.ports.filter(({ mode }) => mode !== "host").length;
   const map = reach?.balance === "client" && tasks > 1 ? RULES_PER_CLIENT_MAP : 0;
   // A port that wakes the service has a listener on each node, and sets for the callers on edge nodes.
-  return chains * (tasks + map) + (scale?.ports.length ?? 0) * RULES_PER_SET;
+  return chains * (tasks + map) + wakePortsOf(spec).length * RULES_PER_SET;
 }
 
 /** Each network adds a rule for the service's outgoing connections and one for its address, and has its tasks and names. */

@@ -149,6 +149,11 @@ export type ServiceRoutes = {
    */
   readonly waking?: readonly number[];
   /**
+   * Set if the service's whole stack sleeps. It is then never scaled down. `waking` lists the ports behind its routes
+   * and published ports, whose connections wait while the stack has not started, as after a reboot.
+   */
+  readonly sleepsWithStack?: true;
+  /**
    * Set while a service with `sleep: light` is idle. Nodes then freeze (pause) its tasks until a connection arrives.
    * Older agents let the tasks run.
    */
@@ -168,6 +173,14 @@ export type ServiceRoutes = {
   /** Sorted by slot, then by id. */
   readonly endpoints: readonly Endpoint[];
 };
+
+/** Whether the coordinator scales the service down when it is idle, and so must hear of its traffic. */
+export function scalesDownWhenIdle({
+  waking,
+  sleepsWithStack,
+}: Pick<ServiceRoutes, "waking" | "sleepsWithStack">): boolean {
+  return waking !== undefined && sleepsWithStack !== true;
+}
 
 /** One network. Its members are the endpoints of the services that list it. Key: "network/<name>". */
 export type NetworkRoutes = {
@@ -195,8 +208,8 @@ export type IngressRoutes = {
   readonly maintenance: boolean;
   readonly routes: readonly IngressSpec[];
   /**
-   * Set for a service with `sleep: light`, whose last task is frozen (paused) while the service is idle. The proxy must
-   * then send no health checks to the tasks, and keep no idle connections to them.
+   * Set if the service's tasks are frozen (paused) while it is idle: with `sleep: light`, or with its stack. The proxy
+   * must then send no health checks to the tasks, and keep no idle connections to them.
    */
   readonly sleepsLightly?: true;
   /** Set while davit replaces the service's tasks: requests wait if no task is ready. The stopping tasks get none. */

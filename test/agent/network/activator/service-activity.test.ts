@@ -36,3 +36,23 @@ test("a function without traffic is active as long as it has work that goes on a
   reporter.stop();
   expect(reports).toEqual([["mail"]]);
 });
+
+test("the traffic of a stack that sleeps is not polled", async () => {
+  const clock = new FakeClock();
+  const polled: string[] = [];
+  const reporter = new ServiceActivityReporter({
+    activator: new Activator({ clock, log: silentLog }),
+    clock,
+    log: silentLog,
+    trafficSources: [async (services) => (polled.push(...services.map(({ serviceId }) => serviceId)), [])],
+    hasBackgroundWork: () => false,
+  });
+  const services = [
+    { serviceId: "alone", endpoints: [], waking: [] },
+    { serviceId: "web", endpoints: [], waking: [], sleepsWithStack: true },
+  ];
+  reporter.update({ services, node: { subnet: "127.0.0.0/24" } } as unknown as NetworkView);
+  await clock.advance(3_000);
+  reporter.stop();
+  expect(polled).toEqual(["alone"]);
+});

@@ -178,6 +178,22 @@ describe("service chains with scale to zero", () => {
     expect(chain(viewOf([web]), "host_door")?.[1]).toMatch(/^ip daddr 10.210.1.1 meta l4proto/);
   });
 
+  test("in a stack that sleeps, only published ports lead to the activator, and no connection is marked", () => {
+    const inStack = { ...awake, sleepsWithStack: true } as const;
+    const starting = { ...inStack, endpoints: [endpoint("10.210.2.12", { standing: "waiting" })] };
+    const { waking: _waking, sleepsWithStack: _sleeps, ...ordinary } = starting;
+    expect(chain(view(inStack), "tcp.7000")?.[0]).toBe("ct mark set ct mark | 0x10000");
+    expect(chain(view(starting), "tcp.7000")).toEqual(["meta l4proto tcp dnat ip to 10.210.1.1:41000"]);
+    expect(chain(view(starting), "service.shop_naps.s3")).toEqual(chain(view(ordinary), "service.shop_naps.s3"));
+    expect(chain(view({ ...inStack, endpoints: [] }), "service.shop_naps.s3")).toBeUndefined();
+  });
+
+  test("in a planned gap, the connections of a stack that sleeps wait like those of other services", () => {
+    const updated = { ...asleep, sleepsWithStack: true, gap: { stoppingTaskIds: [] } } as const;
+    expect(chain(view(updated), "tcp.7000")).toEqual(["tcp flags syn / syn,ack drop"]);
+    expect(chain(view(updated), "service.shop_naps.s3")?.slice(1)).toEqual(["tcp flags syn / syn,ack drop"]);
+  });
+
   test("a service's network policy still applies while it is scaled to zero, so only allowed callers on allowed ports can wake it", () => {
     const policy = [{ from: asId<"service">("s1"), ports: [{ port: 9_000, protocol: "tcp" }] }] as const;
     expect(chain(view({ ...asleep, policy }), "service.shop_naps.s3")?.slice(1)).toEqual([

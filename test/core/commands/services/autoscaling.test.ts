@@ -18,7 +18,7 @@ import { buildServiceSection } from "#core/routes/service-routes.ts";
 import { usageView } from "#core/usage/usage-view.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { type ServiceChanges, serviceOf, stackOf } from "#test/fakes/stacks.ts";
-import { template } from "#test/fakes/world-model.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 import { setList } from "#test/set-list.ts";
 
 const AUTOSCALE = { min: 1, max: 6, cpuCores: 0.5 };
@@ -123,7 +123,9 @@ test.each([
 });
 
 test("the usage of an autoscaled service has its number of replicas, for the dashboard's graph", () => {
-  expect(usageView(grown().state, [], "").services).toMatchObject([{ replicas: 5 }]);
+  expect(usageView({ ...new WorldModel().world(), state: grown().state }, [], "").services).toMatchObject([
+    { replicas: 5 },
+  ]);
 });
 
 const LIGHT = { min: 0, idleMs: 10_000, ports: [80], sleep: "light" } as const;

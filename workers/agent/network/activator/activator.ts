@@ -55,8 +55,7 @@ export class Activator {
 
   /**
    * Updates listeners and endpoints to match the network view. Returns the listening address and ports of each service.
-   * Only scale-to-zero services have the field `waking`. That field lists the ports on which a new connection scales
-   * the service up.
+   * The field `waking` lists the ports on which a new connection scales a service up, or makes its stack start first.
    */
   update(view: NetworkView): ReadonlyMap<ServiceId, WakeListener> {
     const address = gatewayOf(view.node.subnet);

@@ -1,11 +1,11 @@
 // Reports to the coordinator which scale-to-zero services receive traffic on this node. Services with waiting
 // connections are reported immediately, the others every few seconds. If traffic cannot be measured, all services are
-// reported as active, so none is scaled down by mistake. Only scale-to-zero services have the field `waking`, which
-// lists the ports on which a new connection scales the service up.
+// reported as active, so none is scaled down by mistake. The traffic of a stack that sleeps as a whole is not
+// polled, because its own agent decides when it is idle.
 
 import { reasonOf } from "#core/base/errors.ts";
 import type { ServiceId } from "#core/base/ids.ts";
-import type { ServiceRoutes } from "#core/model/network/routes.ts";
+import { type ServiceRoutes, scalesDownWhenIdle } from "#core/model/network/routes.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import { Loop } from "#ports/loop.ts";
@@ -63,7 +63,7 @@ export class ServiceActivityReporter {
   }
 
   update(view: NetworkView): ReadonlyMap<ServiceId, WakeListener> {
-    this.#services = view.services.filter(({ waking }) => waking !== undefined);
+    this.#services = view.services.filter(scalesDownWhenIdle);
     if (this.#services.length > 0 && !this.#isPolling) this.#loop.wakeIn(POLL_INTERVAL_MS);
     this.#isPolling ||= this.#services.length > 0;
     return this.#context.activator.update(view);

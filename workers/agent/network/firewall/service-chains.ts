@@ -5,7 +5,7 @@
 // activator instead. The activator is a listener in the agent that holds the connections until a task is ready. Pure.
 
 import { bindablePorts, isAnyAddress, type PublishedPort } from "#core/model/network/published-port.ts";
-import type { Endpoint, ServiceRoutes } from "#core/model/network/routes.ts";
+import { type Endpoint, type ServiceRoutes, scalesDownWhenIdle } from "#core/model/network/routes.ts";
 import type { WakeListener, NetworkView } from "#ports/node-network.ts";
 import { BRIDGE } from "../../plan/base/types.ts";
 import { type BalanceRule, balanceRules, activeEndpoints, startingEndpoints } from "../base/balance.ts";
@@ -46,11 +46,15 @@ export function planServiceChains(view: NetworkView): ServiceChains {
   const stackSets = new Map<string, NamedSet>();
   for (const service of view.services) {
     const endpoints = activeEndpoints(service.endpoints);
-    const activator = endpoints.length === 0 ? view.wakeListeners?.get(service.serviceId) : undefined;
+    const listener = endpoints.length === 0 ? view.wakeListeners?.get(service.serviceId) : undefined;
+    // In a stack that sleeps, only published ports lead to the activator, and only outside a planned gap. Its services
+    // must reach each other on all ports while they start.
+    const activator = service.sleepsWithStack ? undefined : listener;
     const starting = activator === undefined && service.stack !== undefined ? startingEndpoints(service.endpoints) : [];
     const isHeld = activator === undefined && holdsConnections(service);
-    if (endpoints.length + starting.length === 0 && activator === undefined && !isHeld) continue;
-    if (service.address !== undefined) {
+    if (endpoints.length + starting.length === 0 && listener === undefined && !isHeld) continue;
+    const hasAddressRules = endpoints.length + starting.length > 0 || activator !== undefined || isHeld;
+    if (service.address !== undefined && hasAddressRules) {
       const name = objectName("service", service.name, service.serviceId);
       const rules =
         activator === undefined
@@ -70,7 +74,7 @@ export function planServiceChains(view: NetworkView): ServiceChains {
     const entries = entryEndpoints(view, service);
     for (const port of bindablePorts(service.ports)) {
       const name = portChainName(port);
-      const rules = portRules(service, port, entries, activator, isHeld);
+      const rules = portRules(service, port, entries, listener, isHeld);
       if (rules.length === 0) continue;
       chains.set(name, { rules });
       const key = `${port.protocol} . ${port.published}`;
@@ -132,12 +136,9 @@ function planNetworkCheck(service: ServiceRoutes): {
   return { rule: `${fromContainer} jump ${name}`, chain: [name, { rules }] };
 }
 
-/**
- * Marks the connections of a scale-to-zero service, so that its traffic can be detected. Only such a service has the
- * field `waking`, which lists the ports on which a new connection scales it up.
- */
+/** Marks the connections of a scale-to-zero service, so that its traffic can be detected. */
 function activityMarkRules(service: ServiceRoutes): readonly string[] {
-  return service.waking === undefined ? [] : [`ct mark set ct mark | ${hex(ACTIVITY_MARK)}`];
+  return scalesDownWhenIdle(service) ? [`ct mark set ct mark | ${hex(ACTIVITY_MARK)}`] : [];
 }
 
 /**
@@ -166,7 +167,7 @@ function publishedRules(
   endpoints: readonly Endpoint[],
 ): readonly string[] {
   return [
-    `ct mark set ct mark | ${hex(service.waking === undefined ? PUBLISHED_MARK : PUBLISHED_MARK | ACTIVITY_MARK)}`,
+    `ct mark set ct mark | ${hex(scalesDownWhenIdle(service) ? PUBLISHED_MARK | ACTIVITY_MARK : PUBLISHED_MARK)}`,
     ...balanceRules(endpoints, service.balance, port.target).map((balanceRule) =>
       renderNatRule(balanceRule, `meta l4proto ${port.protocol} dnat ip to`),
     ),
