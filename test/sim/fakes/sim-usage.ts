@@ -83,9 +83,14 @@ export class SimUsage {
       totalBytes: MEMORY_MIB * MIB,
       availableBytes: this.freeMemory * MIB,
       usedBytes: (MEMORY_MIB - this.freeMemory) * MIB,
+      freeSwapBytes: { own: 0, davit: 0 },
     }),
     readStalledMs: () => this.stalledMs,
-    readContainer: ({ id }) => this.#memoryOf(this.#engine.containers.get(id)) * MIB,
+    readContainer: ({ id }) => ({
+      residentBytes: this.#memoryOf(this.#engine.containers.get(id)) * MIB,
+      swappedBytes: 0,
+    }),
+    isFrozen: () => false,
     programsOf: ({ id }) => [this.#appetiteOf(this.#engine.containers.get(id))?.program ?? "app"],
     setOomScore: ({ id }, score) =>
       void this.scores.set(this.#engine.containers.get(id)?.request?.task.serviceName ?? "", score),

@@ -4,11 +4,23 @@
 import { writeFileSync } from "node:fs";
 import { tryRead, readTextOrEmpty } from "#disk/read-file.ts";
 import type { EngineContainer } from "#ports/container-engine.ts";
+import { freezerPathOf, freezerValue } from "./cgroup-freezer.ts";
 import { meminfoBytes } from "./proc.ts";
+import { freeBytesOf, readSwapAreas } from "./swap-areas.ts";
 import { parseCgroups } from "./usage.ts";
 
-/** Swap counts for `availableBytes` and `usedBytes`, because a host does not run out of memory before it is full too. */
-export type HostMemory = { readonly totalBytes: number; readonly availableBytes: number; readonly usedBytes: number };
+export type HostMemory = {
+  readonly totalBytes: number;
+  /** Includes the host's own free swap, because a host does not run out of memory before that is full too. */
+  readonly availableBytes: number;
+  /** In memory and in any swap. A page that is in both counts once. */
+  readonly usedBytes: number;
+  /** Only the tasks of stacks that sleep may use davit's swap. */
+  readonly freeSwapBytes: { readonly own: number; readonly davit: number };
+};
+
+/** The memory that the kernel cannot drop, so without cached files. A page that is also in swap counts as resident. */
+export type ContainerMemory = { readonly residentBytes: number; readonly swappedBytes: number };
 
 type Container = Pick<EngineContainer, "id" | "pid">;
 
@@ -16,8 +28,9 @@ export interface MemoryReader {
   readHost(): HostMemory;
   /** For how long no program could work for lack of memory, since the boot. 0 if the kernel does not count that. */
   readStalledMs(): number;
-  /** The memory that the kernel cannot take back, so without cached files. Undefined if the container has ended. */
-  readContainer(container: Container): number | undefined;
+  /** Undefined if the container has ended. */
+  readContainer(container: Container): ContainerMemory | undefined;
+  isFrozen(container: Container): boolean;
   /** The names of the container's first processes. */
   programsOf(container: Container): readonly string[];
   /** Sets `oom_score_adj` of all its processes. Their later children inherit it. */
@@ -43,29 +56,18 @@ export function createMemoryReader(root: string, kill: (pid: number) => void): M
     return [...new Set([container.pid, ...listed.filter((pid) => pid > 0)])];
   };
   return {
-    readHost() {
-      const meminfo = readTextOrEmpty(`${root}/proc/meminfo`);
-      const totalBytes = meminfoBytes(meminfo, "MemTotal");
-      const availableBytes = meminfoBytes(meminfo, "MemAvailable") + meminfoBytes(meminfo, "SwapFree");
-      return {
-        totalBytes,
-        availableBytes,
-        usedBytes: totalBytes + meminfoBytes(meminfo, "SwapTotal") - availableBytes,
-      };
-    },
+    readHost: () => readHostMemory(root),
     readStalledMs: () =>
       Number(/^full .*total=(\d+)/m.exec(readTextOrEmpty(`${root}/proc/pressure/memory`))?.[1] ?? 0) / 1_000,
     readContainer(container) {
       const cgroup = cgroupOf(container);
       if (cgroup === undefined) return undefined;
-      const stat = readTextOrEmpty(`${cgroup}/memory.stat`);
-      const counters = stat.matchAll(
-        /^total_rss /m.test(stat) ? /^total_(?:rss|shmem|swap) (\d+)$/gm : /^(?:anon|shmem) (\d+)$/gm,
-      );
-      return counters.reduce(
-        (sum, [, bytes]) => sum + Number(bytes),
-        Number(readTextOrEmpty(`${cgroup}/memory.swap.current`)),
-      );
+      const { residentBytes, swappedBytes } = readCgroupMemory(cgroup);
+      return { residentBytes, swappedBytes: swappedBytes ?? swappedBytesOf(root, processesOf(container)) };
+    },
+    isFrozen({ id, pid = 0 }) {
+      const path = tryRead(() => freezerPathOf(root, id, pid));
+      return path !== undefined && readTextOrEmpty(path).trim() === freezerValue(path, true);
     },
     programsOf: (container) =>
       processesOf(container)
@@ -80,4 +82,40 @@ export function createMemoryReader(root: string, kill: (pid: number) => void): M
       for (const pid of processesOf(container)) tryRead(() => kill(pid));
     },
   };
+}
+
+function readHostMemory(root: string): HostMemory {
+  const meminfo = readTextOrEmpty(`${root}/proc/meminfo`);
+  const bytesOf = (name: string): number => meminfoBytes(meminfo, name);
+  const pieces = bytesOf("SwapTotal") === 0 ? [] : readSwapAreas(root).filter(({ piece }) => piece !== undefined);
+  // A page keeps its place in swap when it is read back, so it can leave the memory again without taking another.
+  const free = bytesOf("SwapFree") + bytesOf("SwapCached");
+  const davit = pieces.length === 0 ? 0 : Math.min(free, freeBytesOf(pieces) + bytesOf("SwapCached"));
+  return {
+    totalBytes: bytesOf("MemTotal"),
+    availableBytes: bytesOf("MemAvailable") + free - davit,
+    usedBytes: bytesOf("MemTotal") - bytesOf("MemAvailable") + bytesOf("SwapTotal") - free,
+    freeSwapBytes: { own: free - davit, davit },
+  };
+}
+
+/** `swappedBytes` is undefined if the kernel does not count swap by cgroup. */
+function readCgroupMemory(cgroup: string): { residentBytes: number; swappedBytes: number | undefined } {
+  const lines = readTextOrEmpty(`${cgroup}/memory.stat`).matchAll(/^(\w+) (\d+)$/gm);
+  const stat = new Map(lines.map(([, name, bytes]) => [name, Number(bytes)]));
+  const isV1 = stat.has("total_rss");
+  const bytesOf = (name: string): number => stat.get(isV1 ? `total_${name}` : name) ?? 0;
+  // The first sum lacks the pages on their way to or from swap, and the second lacks locked pages.
+  const residentBytes = Math.max(
+    bytesOf(isV1 ? "rss" : "anon") + bytesOf("shmem"),
+    bytesOf("active_anon") + bytesOf("inactive_anon"),
+  );
+  if (isV1) return { residentBytes, swappedBytes: stat.get("total_swap") };
+  // Unlike v1, this counter includes the pages that are in memory too.
+  const swap = readTextOrEmpty(`${cgroup}/memory.swap.current`);
+  return { residentBytes, swappedBytes: swap === "" ? undefined : Math.max(0, Number(swap) - bytesOf("swapcached")) };
+}
+
+function swappedBytesOf(root: string, pids: readonly number[]): number {
+  return pids.reduce((sum, pid) => sum + meminfoBytes(readTextOrEmpty(`${root}/proc/${pid}/status`), "VmSwap"), 0);
 }

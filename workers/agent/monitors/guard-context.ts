@@ -19,6 +19,13 @@ export type GuardContext = {
   readonly onChange: () => void;
 };
 
+/** Whether the task belongs to a stack that sleeps, and its file lets it use swap. */
+export function mayUseSwap({ stackIdleMs, container: { runtime }, resources }: TaskAssignment): boolean {
+  // Docker's limit for swap includes the memory.
+  const hasNoRoom = resources.limits.memoryBytes > 0 && runtime.memorySwapBytes === resources.limits.memoryBytes;
+  return stackIdleMs !== undefined && !hasNoRoom;
+}
+
 /** Keeps two digits, because each changed report is a write to the coordinator's database. */
 export function roundedBytes(bytes: number): number {
   return Number(bytes.toPrecision(2));

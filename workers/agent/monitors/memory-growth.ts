@@ -7,7 +7,10 @@ import type { HostMemory } from "../host/task-memory.ts";
 export type Baseline = { readonly sinceMs: number; readonly lowestBytes: number; readonly earlierBytes: number };
 
 export type MemoryUser = {
+  /** In memory and in swap, so that a wake is no growth. */
   readonly bytes: number;
+  /** What its end would give to other tasks. */
+  readonly freedBytes: number;
   /** Absent while the task is starting. */
   readonly baseline: Baseline | undefined;
   /** A task may use its reservation, so growth up to it does not count. */
@@ -39,6 +42,11 @@ function partOf(
 /** Whether the host may stall. */
 export function isScarce({ availableBytes, totalBytes }: HostMemory): boolean {
   return availableBytes < partOf(totalBytes, STALL);
+}
+
+/** davit's swap helps other tasks only as far as the tasks that may use it can still make room. */
+export function withDavitSwap(memory: HostMemory, residentBytes: number): HostMemory {
+  return { ...memory, availableBytes: memory.availableBytes + Math.min(memory.freeSwapBytes.davit, residentBytes) };
 }
 
 /** Returns how much can still be taken before memory is short. */
@@ -81,7 +89,7 @@ export function mostGrownUser<User extends MemoryUser>(
   return users
     .map((user) => ({
       user,
-      growthBytes: Math.min(growthOver(user.baseline, user.bytes), user.bytes - user.reservedBytes),
+      growthBytes: Math.min(growthOver(user.baseline, user.bytes), user.bytes - user.reservedBytes, user.freedBytes),
     }))
     .filter(({ growthBytes }) => growthBytes >= minBytes)
     .toSorted((a, b) => Number(a.user.isDatabase) - Number(b.user.isDatabase) || b.growthBytes - a.growthBytes)[0];

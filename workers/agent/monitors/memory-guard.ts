@@ -7,9 +7,9 @@ import { formatBytes } from "#core/base/format-bytes.ts";
 import type { MemoryGrowth } from "#core/model/nodes/growth.ts";
 import { isDatabaseServer } from "#core/model/volumes/database-files.ts";
 import { Loop } from "#ports/loop.ts";
-import type { HostMemory, MemoryReader } from "../host/task-memory.ts";
+import type { ContainerMemory, HostMemory, MemoryReader } from "../host/task-memory.ts";
 import { checkIntervalMs } from "./check-interval.ts";
-import { type GuardContext, roundedBytes, type TaskContainer } from "./guard-context.ts";
+import { type GuardContext, mayUseSwap, roundedBytes, type TaskContainer } from "./guard-context.ts";
 import {
   type Baseline,
   growthOver,
@@ -21,6 +21,7 @@ import {
   type MemoryUser,
   mostGrownUser,
   START_MS,
+  withDavitSwap,
   withUse,
 } from "./memory-growth.ts";
 
@@ -33,6 +34,8 @@ const SHRINKING_MS = 5_000;
 const STALL_MS = 1_500;
 /** A killed task's memory returns within this time. Until it has, no other task is ended. */
 const RELEASE_MS = 10_000;
+/** A task that wakes waits for the disk, which the kernel counts as a stall. It has its pages back within this time. */
+const WAKE_MS = 15_000;
 const RETRY_MS = 10_000;
 /** The key of the baseline for all programs outside davit's tasks. */
 const OUTSIDE = "";
@@ -41,7 +44,8 @@ const EXEMPT_OOM_SCORE = -1_000;
 /** The kernel takes such a process for smaller than it is, by half of the host's memory. */
 const DATABASE_OOM_SCORE = -500;
 
-type Sample = TaskContainer & { readonly key: string; readonly bytes: number; readonly ageMs: number };
+type Sample = TaskContainer &
+  ContainerMemory & { readonly key: string; readonly bytes: number; readonly ageMs: number };
 
 export class MemoryGuard {
   readonly #context: GuardContext;
@@ -51,6 +55,8 @@ export class MemoryGuard {
   #baselines: ReadonlyMap<string, Baseline> = new Map();
   #availableBytes = 0;
   #shrankBootMs = -Infinity;
+  #frozenIds: ReadonlySet<string> = new Set();
+  #wokeBootMs = -Infinity;
   #databaseKeys: ReadonlySet<string> = new Set();
   #sampled: { readonly atMs: number; readonly availableBytes: number; readonly level: MemoryLevel } | undefined;
   #stall: { readonly atMs: number; readonly stalledMs: number; readonly fraction: number } | undefined;
@@ -78,9 +84,29 @@ export class MemoryGuard {
     this.#loop.stop();
   }
 
+  /** Returns how much memory the stacks that sleep could still give up. */
+  readSwappableBytes(): number {
+    const { own, davit } = this.#reader.readHost().freeSwapBytes;
+    return own + davit === 0 ? 0 : Math.min(own + davit, this.#residentStackBytes());
+  }
+
+  #residentStackBytes(): number {
+    return this.#context
+      .containers()
+      .filter(({ task }) => mayUseSwap(task))
+      .reduce((sum, { container }) => sum + (this.#reader.readContainer(container)?.residentBytes ?? 0), 0);
+  }
+
+  /** The tasks are read only if that can change the result. */
+  #readMemory(): HostMemory {
+    const memory = this.#reader.readHost();
+    if (!isScarce(memory) || memory.freeSwapBytes.davit === 0) return memory;
+    return withDavitSwap(memory, this.#residentStackBytes());
+  }
+
   #check(): number {
     const nowMs = this.#context.clock.bootMs();
-    const memory = this.#reader.readHost();
+    const memory = this.#readMemory();
     const level = memoryLevel(memory, isScarce(memory) ? this.#stalledFraction(nowMs) : 0);
     if (this.#isSampleDue(memory, level, nowMs)) {
       this.#sampled = { atMs: nowMs, availableBytes: memory.availableBytes, level };
@@ -111,7 +137,20 @@ export class MemoryGuard {
     else this.#publish(grown && { service: grown.user.task.serviceName, bytes: roundedBytes(grown.user.bytes) });
   }
 
+  #noteWakes(nowMs: number): void {
+    const frozenIds = new Set(
+      this.#context
+        .containers()
+        .filter(({ task, container }) => task.stackIdleMs !== undefined && this.#reader.isFrozen(container))
+        .map(({ container }) => container.id),
+    );
+    if (!this.#frozenIds.isSubsetOf(frozenIds)) this.#wokeBootMs = nowMs;
+    this.#frozenIds = frozenIds;
+  }
+
   #stalledFraction(atMs: number): number {
+    this.#noteWakes(atMs);
+    if (atMs - this.#wokeBootMs < WAKE_MS) this.#stall = undefined;
     const stalledMs = this.#reader.readStalledMs();
     const last = this.#stall ?? { atMs, stalledMs, fraction: 0 };
     const elapsedMs = atMs - last.atMs;
@@ -121,13 +160,15 @@ export class MemoryGuard {
 
   /** Reads all running containers, and updates their baselines. */
   #sample(memory: HostMemory, nowMs: number): readonly Sample[] {
+    this.#noteWakes(nowMs);
     const wallMs = this.#context.clock.nowMs();
     const samples = this.#context.containers().flatMap(({ task, container }) => {
       const { id, startedAtMs = wallMs } = container;
-      const bytes = this.#reader.readContainer(container) ?? 0;
+      const use = this.#reader.readContainer(container) ?? { residentBytes: 0, swappedBytes: 0 };
+      const bytes = use.residentBytes + use.swappedBytes;
       // A clock that was set back must not make an old task young.
       return bytes > 0
-        ? { task, container, bytes, key: `${id} ${startedAtMs}`, ageMs: Math.abs(wallMs - startedAtMs) }
+        ? { task, container, ...use, bytes, key: `${id} ${startedAtMs}`, ageMs: Math.abs(wallMs - startedAtMs) }
         : [];
     });
     const outside = { key: OUTSIDE, bytes: outsideBytes(memory, samples), ageMs: nowMs - this.#startBootMs };
@@ -159,9 +200,12 @@ export class MemoryGuard {
       const { task, container, key } = sample;
       const { oomScoreAdj = 0, oomKillDisable } = task.container.runtime;
       if (oomKillDisable === true || oomScoreAdj === EXEMPT_OOM_SCORE || container.state !== "running") return [];
+      // What sleeps has not taken the memory, and with cgroup v1 it would not die before its wake.
+      if (this.#frozenIds.has(container.id)) return [];
       const isDatabase = oomScoreAdj < 0 || this.#databaseKeys.has(key);
       const reservedBytes = task.resources.reservations.memoryBytes;
-      return { ...sample, baseline: this.#baselines.get(key), reservedBytes, isDatabase };
+      const freedBytes = task.stackIdleMs === undefined ? sample.bytes : sample.residentBytes;
+      return { ...sample, baseline: this.#baselines.get(key), reservedBytes, freedBytes, isDatabase };
     });
     const outsideGrowth = growthOver(this.#baselines.get(OUTSIDE), outsideBytes(memory, samples));
     return mostGrownUser(users, memory.totalBytes, outsideGrowth);
