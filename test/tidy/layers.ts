@@ -64,7 +64,7 @@ export const LAYERS: Readonly<Record<string, Layers>> = {
     ["state"],
     ["network", "session", "tasks"],
     ["monitors", "peers"],
-    ["sleep"],
+    ["sleep", "swap"],
     ["control"],
     ["images", "trial"],
     ["http"],

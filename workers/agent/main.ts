@@ -92,6 +92,7 @@ import { agentPaths, type AgentPaths, type NodeConfig, readNodeConfig } from "./
 import { assignStateToNode } from "./state/identity.ts";
 import { RoutesStore } from "./state/routes-store.ts";
 import { createCipher, ensureSecretKey } from "./state/secret-key.ts";
+import { createSwapHost } from "./swap/linux-swap.ts";
 import { connectOnce } from "./tasks/connect-once.ts";
 import { createProbeRunner } from "./tasks/probes.ts";
 import type { AgentIdentity, ConcurrencyLimits } from "./tasks/reconciler-ports.ts";
@@ -403,7 +404,7 @@ async function createComponents(
       readNodeInfo: () => facts.read(),
       // No container starts while /run is full, because containerd keeps its state there.
       readResources: () => readResources(facts, paths, ["/run"]),
-      usage: createUsageReaders(facts),
+      usage: createUsageReaders(facts, paths),
       networkControllers: controllers,
       connectionCounter: conntrack,
       activity: createServiceActivity(conntrack, ingress, clock),
@@ -479,13 +480,14 @@ function readResources(
   return readHostResources([...new Set([engineDataDir, imageDir]), stateDir, ...otherPaths]);
 }
 
-function createUsageReaders(facts: NodeInfoReader): AgentPorts["usage"] {
+function createUsageReaders(facts: NodeInfoReader, paths: AgentPaths): AgentPorts["usage"] {
   return {
     disk: createDiskReader(
       runOnHost,
       (disk) => (disk === "data" ? facts.engineDataDir : facts.imageDir) ?? DOCKER_DIRECTORY,
     ),
     memory: createMemoryReader("", (pid) => process.kill(pid, "SIGKILL")),
+    swap: createSwapHost("", paths, runOnHost),
   };
 }
 

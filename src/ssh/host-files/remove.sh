@@ -106,6 +106,23 @@ remove_programs() {
   done
 }
 
+# The agent adds swap for stacks that sleep, and keeps all else out of it (workers/agent/swap).
+remove_swap() {
+  for device in /dev/mapper/davit-swap-*; do
+    [ -e "$device" ] || continue
+    swapoff "$device" 2>/dev/null
+    # udev opens the device for a moment, and dmsetup prints an error for each try.
+    try dmsetup remove --retry "$device" 2>/dev/null
+  done
+  for file in "$STATE_DIR"/swap/*; do
+    for loop in $(losetup --noheadings --output NAME --associated "$file"); do try losetup --detach "$loop"; done
+  done
+  [ -z "$failed" ] && [ -e "$RUNTIME_DIR/swap-limits" ] || return 0
+  while read -r value limit; do
+    if [ -e "$limit" ]; then echo "$value" >"$limit"; fi
+  done <"$RUNTIME_DIR/swap-limits"
+}
+
 exit_if_failed() {
   if [ -n "$failed" ]; then
     echo "$REMOVAL_FAILURE_LINE"
@@ -134,6 +151,8 @@ tear_down() {
   elif [ -n "$cluster" ] && command -v dockerd >/dev/null; then
     fail "Docker does not answer: containers of davit may be left"
   fi
+  # The pages of containers that are left might not fit in memory.
+  if [ -z "$failed" ] && [ -d "$STATE_DIR/swap" ]; then remove_swap; fi
   report_early_on_edge_node
   if command -v ufw >/dev/null; then remove_ufw_rules 2>/dev/null; fi
   if systemctl is-active -q firewalld; then remove_firewalld_rules 2>/dev/null; fi

@@ -47,9 +47,32 @@ test.each([
     const monitor = new ConditionMonitor({
       clock,
       readResources: () => ({ fileSystems: [], memoryBytes: PLENTY }),
+      readSwappableBytes: () => 0,
       network: { setupFailure: undefined, ingressFailure: "the ingress proxy does not start" },
       unreachablePeers: () => [],
       isShuttingDown: () => isShuttingDown,
+      onChange: () => undefined,
+    });
+    monitor.start();
+    await clock.advance(20_000);
+    expect(Object.keys(monitor.mergeWith({}).conditions ?? {})).toEqual(names);
+  },
+);
+
+test.each([
+  [0, ["memory"]],
+  [GIB, []],
+])(
+  "a node's memory is low only if stacks that sleep cannot make room (they can give %d bytes)",
+  async (bytes, names) => {
+    const clock = new FakeClock();
+    const monitor = new ConditionMonitor({
+      clock,
+      readResources: () => ({ fileSystems: [], memoryBytes: { free: 0, total: 2 * GIB } }),
+      readSwappableBytes: () => bytes,
+      network: { setupFailure: undefined, ingressFailure: undefined },
+      unreachablePeers: () => [],
+      isShuttingDown: () => false,
       onChange: () => undefined,
     });
     monitor.start();

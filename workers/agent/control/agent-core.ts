@@ -328,6 +328,7 @@ export class AgentCore implements SharedSessionState {
     return new ConditionMonitor({
       clock,
       readResources,
+      readSwappableBytes: () => this.#guards?.readSwappableBytes() ?? 0,
       network: this.#network,
       unreachablePeers: () => this.#peers?.unreachablePeers ?? [],
       isShuttingDown: () => this.isShuttingDown,
@@ -695,6 +696,7 @@ export class AgentCore implements SharedSessionState {
     this.#publishReadiness();
     this.lightSleep?.update();
     this.dataConfirmation.update();
+    this.#guards?.update();
     this.#appliedVersions.onPlanned(unconvergedTaskIds);
     const containersOf = (taskId: string) =>
       this.engineView.containers.filter(({ labels }) => labels["davit.task"] === taskId);

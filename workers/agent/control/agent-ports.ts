@@ -15,6 +15,7 @@ import type { PeerDeps } from "../peers/peers.ts";
 import type { IssuerKeys } from "../session/issuer.ts";
 import type { Freezer } from "../sleep/freezer.ts";
 import type { Cipher } from "../state/secret-store.ts";
+import type { SwapHost } from "../swap/node-swap.ts";
 import type { SocketReader } from "../tasks/port-watcher.ts";
 import type { ProbeRunner } from "../tasks/prober.ts";
 import type { ReconcilerPorts } from "../tasks/reconciler-ports.ts";
@@ -42,8 +43,8 @@ export type AgentPorts = ReconcilerPorts & {
    * a Docker outage.
    */
   readonly readResources?: () => HostResources;
-  /** If absent, no task is stopped for using up the host's disk or memory. */
-  readonly usage?: { readonly disk: DiskReader; readonly memory: MemoryReader } | undefined;
+  /** If absent, no task is stopped for using up the host's disk or memory. Without `swap`, the host gets none. */
+  readonly usage?: { readonly disk: DiskReader; readonly memory: MemoryReader; readonly swap?: SwapHost } | undefined;
   /** The components that apply the network configuration on this node. The WireGuard mesh comes first. */
   readonly networkControllers: readonly NetworkController[];
   /** If absent, agents do not communicate with each other. */

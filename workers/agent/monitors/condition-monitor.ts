@@ -19,6 +19,8 @@ type ConditionReport = Pick<Welcome["node"], "conditions" | "uncheckedConditions
 export type ConditionMonitorContext = {
   readonly clock: Clock;
   readonly readResources: () => HostResources;
+  /** The memory of stacks that sleep, as far as it can still move to swap. */
+  readonly readSwappableBytes: () => number;
   readonly network: Pick<NetworkStages, "setupFailure" | "ingressFailure">;
   readonly unreachablePeers: () => readonly NodeId[];
   readonly isShuttingDown: () => boolean;
@@ -65,7 +67,7 @@ export class ConditionMonitor {
     const resources = readResources();
     const isActive = (name: ConditionName): boolean => this.#states.get(name)?.result === "bad";
     this.#observe("disk", diskPressure(resources, isActive("disk")));
-    this.#observe("memory", memoryPressure(resources, isActive("memory")));
+    this.#observe("memory", this.#memoryPressure(resources, isActive("memory")));
     this.#observe("ingress", network.ingressFailure);
     const states = [...this.#states];
     const diskFields = resources.fileSystems.some(({ isReadOnly }) => isReadOnly === true) ? { isReadOnly: true } : {};
@@ -82,6 +84,14 @@ export class ConditionMonitor {
         unreachablePeers: unreachablePeers(),
       },
     };
+  }
+
+  #memoryPressure(resources: HostResources, wasLow: boolean): string | undefined {
+    // This saves reading the tasks on most hosts.
+    if (memoryPressure(resources, wasLow) === undefined) return undefined;
+    const { free, total } = resources.memoryBytes;
+    const memoryBytes = { free: free + this.#context.readSwappableBytes(), total };
+    return memoryPressure({ ...resources, memoryBytes }, wasLow);
   }
 
   #observe(name: keyof typeof REPORT_DELAY_MS, reason: string | undefined): void {
