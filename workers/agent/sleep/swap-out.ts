@@ -24,8 +24,9 @@ export async function swapOut(
       ? ["memory.force_empty", "0"]
       : ["memory.reclaim", read("memory.current")];
     // The write lasts until the memory is on the disk, and only a signal ends it when the container wakes. Its result
-    // says nothing: cgroup v2 reports an error unless it has freed every byte.
-    await runProgram(["tee", `${folder}/${file}`], { input: [Buffer.from(value)], signal });
+    // says nothing: cgroup v2 reports an error unless it has freed every byte. That error is EAGAIN, on which `tee`
+    // from coreutils 9.2 on would write again for ever.
+    await runProgram(["sh", "-c", 'printf %s "$1" >"$2"', "davit-swap-out", value, `${folder}/${file}`], { signal });
   }
   return true;
 }
