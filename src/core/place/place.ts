@@ -306,11 +306,11 @@ export function unavailableVolumeReason(
 }
 
 /** All tasks of a stack that sleeps wait for the node with its data, also those without data of their own. */
-function unavailableStackReason(world: World, place: StackPlace | undefined): string | undefined {
-  const node = place?.isTiedByData ? world.state.node.get(place.nodeId ?? "") : undefined;
+function unavailableStackReason(world: World, stackPlace: StackPlace | undefined): string | undefined {
+  const node = stackPlace?.isTiedByData ? world.state.node.get(stackPlace.nodeId ?? "") : undefined;
   const unavailability = node && unavailabilityOf(world, node);
-  if (place === undefined || node === undefined || unavailability === undefined) return undefined;
-  return `stack ${place.stack} runs on one node (x-davit.idle): its data is on ${node.name}, which is ${unavailability}`;
+  if (stackPlace === undefined || node === undefined || unavailability === undefined) return undefined;
+  return `stack ${stackPlace.stack} runs on one node (x-davit.idle): its data is on ${node.name}, which is ${unavailability}`;
 }
 
 /** Returns the ties whose nodes are all unavailable. */

@@ -8,7 +8,7 @@ import { type AgentFrame, HANDSHAKE_VERSION } from "#core/protocol/frames.ts";
 import { CoordinatorSide, createKeys } from "#test/agent/coordinator-side.ts";
 import { createLink, type Link, until } from "#test/agent/link.ts";
 import { nodeId, nodes } from "#test/core/place/placing.ts";
-import { on, Site } from "#test/core/sleeping-stacks/site.ts";
+import { on, Site } from "#test/core/place/sleeping-site.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 const WELCOME = { type: "welcome", node: {}, tasks: [], assignmentHashes: {} } as unknown as AgentFrame;

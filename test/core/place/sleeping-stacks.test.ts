@@ -7,10 +7,10 @@ import { createOneOff } from "#core/commands/stacks/one-off.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { PREVIOUS_RELEASE } from "#core/model/features.ts";
 import { planRebalance } from "#core/place/rebalance.ts";
-import { nodeId } from "#test/core/place/placing.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
-import { ALWAYS_AWAKE, DB, on, type Services, Site } from "./site.ts";
+import { nodeId } from "./placing.ts";
+import { ALWAYS_AWAKE, DB, on, type Services, Site } from "./sleeping-site.ts";
 
 const STATELESS = { api: { deploy: { replicas: 2 } }, web: { depends_on: ["api"] }, worker: {} };
 const ON_N3 = on("node.hostname == n3");
@@ -157,15 +157,15 @@ test("the services without data follow the data, and data on two nodes does not 
   expect(site.onlyNode).toBe("n2");
 });
 
-test("after any drains, pauses, losses and updates, the stack ends on one node with all its tasks", () => {
+test("after any drains, pauses, losses and updates, the stack ends on one node with all its tasks", async () => {
   const events = ["drain", "pause", "active", "lose", "reconnect", "update"] as const;
   const anyEvent = fc.tuple(
     fc.constantFrom(...events),
     fc.constantFrom("n1", "n2", "n3"),
     fc.constantFrom(0, 1_000, 90_000),
   );
-  fc.assert(
-    fc.property(fc.boolean(), fc.array(anyEvent, { maxLength: 8 }), (hasData, story) => {
+  await fc.assert(
+    fc.asyncProperty(fc.boolean(), fc.array(anyEvent, { maxLength: 8 }), async (hasData, story) => {
       const services = { ...STATELESS, db: hasData ? DB : {} };
       const site = deployed(services);
       for (const [index, [event, name, forMs]] of story.entries()) {

@@ -14,7 +14,7 @@ import { reconstructSpec } from "#core/restore/reconstruct-spec.ts";
 import { buildIngressSection } from "#core/routes/ingress-routes.ts";
 import { buildServiceSection } from "#core/routes/service-routes.ts";
 import { nodeId } from "#test/core/place/placing.ts";
-import { ALWAYS_AWAKE, DB, on, type Services, Site, stackWith } from "./site.ts";
+import { ALWAYS_AWAKE, DB, on, type Services, Site, stackWith } from "#test/core/place/sleeping-site.ts";
 
 const WEB = { ports: ["8443:443", "53:53/udp"], "x-davit": { ingress: [{ host: "shop.test", port: 80 }] } };
 

@@ -10,9 +10,9 @@ import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { recordUsedCopies } from "#core/volumes/used-copies.ts";
 import { load } from "#test/compose/harness.ts";
-import { nodeId } from "#test/core/place/placing.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { StackModel } from "#test/fakes/stack-model.ts";
+import { nodeId } from "./placing.ts";
 
 export type Services = Readonly<Record<string, object>>;
 
