@@ -55,7 +55,7 @@ test("a stack that sleeps is shown as asleep, counts as healthy, and is no probl
   expect(await paste(serving, "davit ps")).toMatch(/shop_web.1 .* asleep/);
   expect(await paste(serving, "davit stack ls")).toMatch(/shop +1 +1\/1 +asleep/);
   expect(await paste(serving, "davit service ls")).toMatch(/1\/1 .* asleep: its stack is idle/);
-  expect(await paste(serving, "davit status --wait")).toContain("no problems");
+  expect(await paste(serving, "davit status --wait")).toMatch(/no problems\s+asleep: shop/);
   expect(await paste(serving, `davit start -f ${path}`)).toContain(
     "its stack is asleep, and the next connection wakes it",
   );

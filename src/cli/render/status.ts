@@ -10,7 +10,17 @@ import type { Colorize } from "./color.ts";
 import { renderTable } from "./table.ts";
 
 /** More names would not fit on a line or two of a terminal. */
-const MAX_NAMED_DATA = 8;
+const MAX_NAMES = 8;
+
+function listNames(names: readonly string[]): string {
+  const more = names.length > MAX_NAMES ? ` and ${names.length - MAX_NAMES} more (--json names all)` : "";
+  return `${names.slice(0, MAX_NAMES).join(", ")}${more}`;
+}
+
+/** Names the stacks that sleep. Empty if there are none. */
+export function renderAsleep({ asleepStacks = [] }: StatusView): string {
+  return asleepStacks.length === 0 ? "" : toSingleLine(`asleep: ${listNames(asleepStacks)}`);
+}
 
 /** Says when the cluster was backed up, and names the data without a backup. Empty if there is nothing to say. */
 export function renderBackups(
@@ -18,7 +28,6 @@ export function renderBackups(
   nowMs: number,
 ): string {
   const names = [...volumesWithoutBackup, ...hostDataWithoutBackup.map(hostDataLabel)];
-  const more = names.length > MAX_NAMED_DATA ? ` and ${names.length - MAX_NAMED_DATA} more (--json names all)` : "";
   const advice =
     backup === undefined
       ? `${stack === undefined ? "" : "an admin can "}back up everything: \`davit backup --to REPOSITORY\``
@@ -27,7 +36,7 @@ export function renderBackups(
     ...(backup?.lastAt === undefined
       ? []
       : [`backed up ${formatAge(backup.lastAt, nowMs)} ago, to ${backup.repository}`]),
-    ...(names.length === 0 ? [] : [`data without a backup: ${names.slice(0, MAX_NAMED_DATA).join(", ")}${more}`]),
+    ...(names.length === 0 ? [] : [`data without a backup: ${listNames(names)}`]),
   ]
     .map(toSingleLine)
     .concat(names.length === 0 ? [] : `  ${advice}`)

@@ -160,6 +160,8 @@ const statusSchema = z
      */
     stack: optional(text),
     problems: clusterProblemsSchema,
+    /** The stacks that are frozen because they are idle, which is no problem. Absent if there are none. */
+    asleepStacks: optional(z.array(text)),
     /** The names of the volumes whose data has no backup. That is a problem only after a day. Absent if there are none. */
     volumesWithoutBackup: optional(z.array(text)),
     /** Data outside of volumes, which has no backup either. Absent if there is none. */

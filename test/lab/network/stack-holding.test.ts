@@ -19,7 +19,7 @@ afterAll(async () => {
 
 /** Returns the status of a request through the route, and of one to the published port. */
 function requestBoth(): Promise<readonly string[]> {
-  const curl = ["curl", "-s", "-m", "50", "-o", "/dev/null", "-w", "%{http_code}", "-H", "Host: shop.test"];
+  const curl = ["curl", "-s", "-m", "50", "-o", "/dev/null", "-w", "%{http_code}", "-H", "Host: shop.test"] as const;
   const request = async (port: number) => (await runCommand([...curl, `http://${lab.ip("n2")}:${port}/`])).stdout;
   return Promise.all([80, 8080].map(request));
 }

@@ -53,8 +53,13 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
       const { repository, lastRun, stacks = [] } = clusterBackupOf(state) ?? {};
       const isComplete = lastRun?.failure === undefined && stacks.every(({ failure }) => failure === undefined);
       const lastAt = lastRun !== undefined && isComplete && { lastAt: toIsoTime(lastRun.atMs) };
+      const asleep = views.services.flatMap((service) => (service.stackAsleep ? (service.stack ?? []) : []));
+      const asleepStacks = [...new Set(asleep)]
+        .filter((name) => stack === undefined || matchesStack(stack, name))
+        .sort();
       const found = {
         problems,
+        ...(asleepStacks.length > 0 && { asleepStacks }),
         ...(repository !== undefined && { backup: { repository, ...lastAt } }),
         ...(volumesWithoutBackup.length > 0 && { volumesWithoutBackup }),
         ...hostDataFields(state, stack),

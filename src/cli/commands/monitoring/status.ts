@@ -16,7 +16,7 @@ import {
 } from "../../operations/nodes/local-node.ts";
 import { waitForHealthyServices } from "../../operations/wait/healthy-services.ts";
 import { createColorizer } from "../../render/color.ts";
-import { renderBackups, renderControllers, renderProblems } from "../../render/status.ts";
+import { renderAsleep, renderBackups, renderControllers, renderProblems } from "../../render/status.ts";
 import { tableWidth } from "../../render/table.ts";
 
 const NO_NODES_HINT =
@@ -73,8 +73,8 @@ async function showStatus(context: CliContext, { verbose, json }: StatusFlags): 
   if (json) return printJson(context, view);
   const paint = createColorizer(context.hasColor.stdout);
   printResult(context, renderProblems(view, paint));
-  const backups = renderBackups(view, context.nowMs());
-  if (backups !== "") printResult(context, `\n${backups}`);
+  for (const text of [renderAsleep(view), renderBackups(view, context.nowMs())])
+    if (text !== "") printResult(context, `\n${text}`);
   if (view.problems.length === 0 && view.stack === undefined && (await client("GET /v1/nodes")).length === 0)
     printInfo(context, `warning: this cluster has no nodes. ${NO_NODES_HINT}`);
   if (!verbose) return;
