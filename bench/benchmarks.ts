@@ -28,6 +28,7 @@ import { measureLogSearch } from "./services/logs.ts";
 import { measureRebuild } from "./services/rebuild.ts";
 import { measureLightWaking, measureScaling } from "./services/scaling.ts";
 import { measureHealing, measureReplicas } from "./services/services.ts";
+import { measureSleepingStacks } from "./services/sleeping-stacks.ts";
 import { measureAgainstSwarm, measureRollouts } from "./services/swarm.ts";
 import { measureUpdates } from "./services/updates.ts";
 import { measureWaking } from "./services/waking.ts";
@@ -65,6 +66,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   waking: inCluster(measureWaking),
   updates: inCluster(measureUpdates),
   light: inCluster(measureLightWaking),
+  "sleeping-stacks": inCluster(measureSleepingStacks, 1),
   scaling: inCluster(measureScaling),
   functions: inCluster(measureFunctions),
   "function-requests": inCluster(measureFunctionRequests, 1),

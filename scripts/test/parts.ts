@@ -138,6 +138,8 @@ export const PARTS: readonly Part[] = [
     "test/lab/upgrade/{host-ties-upgrade,hostname-upgrade,upgrade-backups,upgrade-mounts}.*",
     "test/lab/volumes/host-ties.*",
   ),
+  // This adds swap to the machine for its duration.
+  lab("sleep", "long-lab", "test/lab/sleep/*"),
   lab("tutorial", "tutorial", "test/lab/tutorial/*"),
   lab("examples", "tutorial", "test/lab/tutorial/examples.*"),
   lab("rented", "tutorial", "test/lab/tutorial/rented.*"),
