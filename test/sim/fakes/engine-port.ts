@@ -312,6 +312,8 @@ function toEngineContainer(container: SimContainer): EngineContainer {
     imageId: "",
     ...(state === "exited" ? { exitCode, oomKilled } : {}),
     ...(startedAtMs === undefined ? {} : { startedAtMs }),
+    // Only a container with a process ID can be frozen.
+    ...(state === "running" && container.request?.task.stackIdleMs !== undefined && { pid: startedAtMs ?? 1 }),
     ...(finishedAtMs === undefined ? {} : { finishedAtMs }),
   };
 }

@@ -80,6 +80,8 @@ export class Host implements NetworkMachine {
   onAgentLoaded: (core: AgentCore, ports: AgentPorts) => void = () => {};
   isMemoryLow = false;
   usage: AgentPorts["usage"];
+  /** Set by the simulation of sleeping stacks. */
+  freezerOf: ((agent: Lifetime) => AgentPorts["freezer"]) | undefined;
   /** Whether the host's firewall drops new connections from its peers. Established ones continue. */
   dropsMeshInput = false;
   /** Whether the host's containers and clients exchange traffic with other nodes. */
@@ -249,7 +251,7 @@ export class Host implements NetworkMachine {
       sockets: { listeners: () => [], counters: () => undefined, connect: async () => {} },
       sendRouteRequest: async () => ({ status: 0, text: "no answer" }),
       lacksSignalHandler: () => false,
-      // Simulated containers have no process IDs.
+      // Simulated containers have no processes.
       isProcessAlive: () => true,
       runningContainerIds: () => new Set(this.engine.running.map(({ id }) => id)),
       watchdog: this.watchdog,
@@ -265,6 +267,7 @@ export class Host implements NetworkMachine {
       readNodeInfo: async () => this.facts(),
       readResources: () => this.#resources(),
       usage: this.usage,
+      freezer: this.freezerOf?.(lifetime),
       networkControllers: this.rules.partsOf(lifetime),
       peers: {
         links: new SimPeerLinks(this.#simulation, this, lifetime),
