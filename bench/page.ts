@@ -57,6 +57,13 @@ for 2 s. An earlier davit, with fewer rules, runs on a second host.
 For service addresses and the published port, client and server share one core.`,
   },
   {
+    title: "Sleeping stacks",
+    benchmarks: ["sleeping-stacks"],
+    method: `Twenty stacks sleep on one host, whose swap is a file without encryption. The disk cache is emptied before each
+wake, and the stacks wake in turn. Own memory is that of the programs, without cached files. WordPress shows its login
+page, without PHP's OPcache.`,
+  },
+  {
     title: "Functions",
     benchmarks: ["functions", "function-requests", "light", "blobs", "scaling"],
     method: "The container runs the same file with Bun. Scaling is measured once.",
