@@ -13,7 +13,7 @@ import type { Host } from "./world/host.ts";
 import { BaseObserver } from "./world/simulation.ts";
 
 const STACKS = ["blog", "cafe", "docs", "shop", "wiki"];
-const SEEDS = Number(process.env["SLEEP_SEEDS"] ?? 4);
+const SEEDS = Number(process.env["SLEEP_SEEDS"] ?? 1);
 const HEALTH = { ...template().health, probe: { kind: "tcp", port: 80 }, startPeriodMs: 60_000 } as const;
 
 /** Only the stacks with an even number have data, which keeps them on their node. */

@@ -103,6 +103,27 @@ test.each([
   expect(freezer.frozen.size).toBe(2);
 });
 
+test("health checks that fail just after a wake restart nothing, but later ones do", async () => {
+  const { world, freezer } = await sleepingShop();
+  world.probes.set(WEB.taskId, { ok: false, output: "no answer" });
+  freezer.connect();
+  await world.clock.advance(14_000);
+  expect(world.status(1)).toMatchObject({ healthy: true, attempt: 1 });
+  await world.clock.advance(14_000);
+  expect(world.status(1)?.attempt).toBeGreaterThan(1);
+});
+
+test("a stack stays awake while a health check fails, so that a broken task is found", async () => {
+  const { world, freezer } = await startShop([{ ...WEB, health: { ...HEALTH, retries: 1_000 } }, DB]);
+  await world.clock.advance(5_000);
+  world.probes.set(WEB.taskId, { ok: false, output: "no answer" });
+  await world.clock.advance(3 * SLEEP_MS);
+  expect(freezer.frozen.size).toBe(0);
+  world.probes.clear();
+  await world.clock.advance(SLEEP_MS);
+  expect(freezer.frozen.size).toBe(2);
+});
+
 test("work that has begun just before the end of the idle time is not frozen", async () => {
   const { world, freezer } = await startShop();
   await world.clock.advance(IDLE_MS + 5_000);

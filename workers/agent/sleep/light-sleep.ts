@@ -12,7 +12,7 @@ import type { EngineEvent } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import type { ProbeRunner } from "../tasks/prober.ts";
 import type { Freezer } from "./freezer.ts";
-import { type Member, type SleepInput, sleepGroupsOf } from "./sleep-groups.ts";
+import { type SleepInput, sleepGroupsOf } from "./sleep-groups.ts";
 import { Sleeper, type SleeperContext } from "./sleeper.ts";
 
 /** Time between reports of a woken service. */
@@ -48,7 +48,7 @@ export class LightSleep {
   /** One entry for each command that is running in a task. Such a task is not frozen. */
   readonly #commands = new Set<{ readonly taskId: string }>();
   /** The last health check of each task that may sleep. `endMs` is Infinity while it runs. */
-  readonly #probes = new Map<string, { readonly result: Promise<unknown>; endMs: number }>();
+  readonly #probes = new Map<string, { readonly result: Promise<unknown>; endMs: number; hasFailed: boolean }>();
   /** One stack at a time is written to swap, so that the disk stays quick for those that wake. */
   #swapping: Promise<unknown> = Promise.resolve();
   #wokenTimer: Timer | undefined;
@@ -59,7 +59,9 @@ export class LightSleep {
     this.#context = context;
     this.#sleeperContext = {
       ...context,
-      isInUse: (members) => this.#commands.values().some(({ taskId }) => hasTask(members, taskId)),
+      mustStayAwake: (members) =>
+        this.#commands.values().some(({ taskId }) => members.some(({ task }) => task.taskId === taskId)) ||
+        members.some(({ task }) => this.#probes.get(task.taskId)?.hasFailed),
       probesEnded: (members) => Promise.all(members.flatMap(({ task }) => this.#probes.get(task.taskId)?.result ?? [])),
       probedUntilMs: (taskId) => this.#probes.get(taskId)?.endMs ?? -Infinity,
       swapOut: (containers, signal) => {
@@ -148,15 +150,23 @@ export class LightSleep {
     }
   }
 
-  /** Returns a runner that skips the health checks of frozen tasks. Such checks would fail, or wake the task. */
+  /**
+   * Returns a runner that skips the health checks of frozen tasks, which would fail or wake the task. It also excuses
+   * failures while a stack comes back from swap.
+   */
   guardProbes(runner: ProbeRunner): ProbeRunner {
     return {
       probe: async (target) => {
         const { taskId } = target;
-        if (this.#sleepersByTask.get(taskId)?.skipsProbes === true) return { ok: true, output: "", isSkipped: true };
-        const probe = { result: runner.probe(target), endMs: Infinity };
+        const sleeper = this.#sleepersByTask.get(taskId);
+        if (sleeper?.skipsProbes === true) return { ok: true, output: "", isSkipped: true };
+        const isWaking = sleeper?.isWaking === true;
+        const hasFailed = this.#probes.get(taskId)?.hasFailed === true;
+        const probe = { result: runner.probe(target), endMs: Infinity, hasFailed };
         this.#probes.set(taskId, probe);
-        return await probe.result.finally(() => (probe.endMs = this.#context.clock.bootMs()));
+        const result = await probe.result;
+        [probe.endMs, probe.hasFailed] = [this.#context.clock.bootMs(), !result.ok];
+        return isWaking && !result.ok ? { ...result, isSkipped: true } : result;
       },
     };
   }
@@ -182,8 +192,4 @@ export class LightSleep {
       this.#context.onChange();
     });
   }
-}
-
-function hasTask(members: readonly Member[], taskId: string): boolean {
-  return members.some(({ task }) => task.taskId === taskId);
 }

@@ -13,13 +13,15 @@ const CHECK_MS = { min: 2_000, max: 15_000 } as const;
 const FAILURE_RETRY_MS = 60_000;
 /** The watch may report the connection of a health check just after its result. */
 const PROBE_ECHO_MS = 50;
+/** For this long after a wake, a slow disk may keep a program from passing its health check in time. */
+const SWAP_IN_MS = 15_000;
 
 export type SleeperContext = {
   readonly freezer: Freezer;
   readonly clock: Clock;
   readonly log: Log;
-  /** Whether a command runs in one of these tasks. */
-  readonly isInUse: (members: readonly Member[]) => boolean;
+  /** Whether a command runs in one of these tasks, or its last health check has failed and must be repeated. */
+  readonly mustStayAwake: (members: readonly Member[]) => boolean;
   /** Resolves when the running health checks of these tasks have ended. */
   readonly probesEnded: (members: readonly Member[]) => Promise<unknown>;
   /** Returns when the task's last health check ended, or Infinity while one runs. */
@@ -44,6 +46,7 @@ export class Sleeper {
   #watch: Watch | undefined;
   #samples: readonly WorkSample[] = [];
   #timer: Timer | undefined;
+  #thawedAtMs = -Infinity;
 
   constructor(group: SleepGroup, context: SleeperContext) {
     this.group = group;
@@ -63,6 +66,10 @@ export class Sleeper {
     return this.#watch !== undefined && this.#watch.phase !== "watched";
   }
 
+  get isWaking(): boolean {
+    return this.group.kind === "stack" && this.#context.clock.bootMs() - this.#thawedAtMs < SWAP_IN_MS;
+  }
+
   /** Thaws the group, and begins its idle time again. */
   wake(cause: string): void {
     this.end(cause);
@@ -78,6 +85,7 @@ export class Sleeper {
     if (watch?.phase === "frozen") for (const container of this.#containers) freezer.thaw(container);
     watch?.ending.abort();
     if (watch?.phase !== "frozen") return;
+    this.#thawedAtMs = this.#context.clock.bootMs();
     log.info(`${this.group.kind} thawed`, { name: this.group.name, cause });
     onFrozenChange(this.group);
   }
@@ -140,9 +148,9 @@ export class Sleeper {
   }
 
   #isInUse(): boolean {
-    const { freezer, isInUse } = this.#context;
+    const { freezer, mustStayAwake } = this.#context;
     const hasClients = ({ container }: Member): boolean => freezer.hasClients(container, this.#insiders);
-    return isInUse(this.group.members) || this.#reachable.some(hasClients);
+    return mustStayAwake(this.group.members) || this.#reachable.some(hasClients);
   }
 
   /** The coordinator has found a service in light sleep idle already. */
