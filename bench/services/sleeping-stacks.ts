@@ -29,7 +29,8 @@ type Subject = {
 };
 
 export async function measureSleepingStacks(cluster: Cluster, runs: number): Promise<readonly Row[]> {
-  await using _swap = await addSwap(cluster.lab);
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.use(await addSwap(cluster.lab));
   await pushSiteImages(cluster.lab);
   const subjects: Subject[] = [];
   for (const kind of KINDS)
@@ -69,7 +70,7 @@ async function measureAwake(kind: Subject["kind"], site: Site): Promise<Subject>
 /** Returns the memory that they keep. */
 async function untilAllInSwap({ lab }: Cluster, subjects: readonly Subject[]): Promise<number> {
   for (const { site } of subjects) await site.untilAsleep();
-  const hasWriter = "for look in 1 2 3 4 5; do pgrep -x tee && exit; sleep 0.1; done; true";
+  const hasWriter = "for look in 1 2 3 4 5; do pgrep -f '[d]avit-swap-out' && exit; sleep 0.1; done; true";
   await waitUntil(
     "the agent writes to swap no more",
     SWAP_TIMEOUT_MS,

@@ -139,7 +139,7 @@ export const PARTS: readonly Part[] = [
     "test/lab/volumes/host-ties.*",
   ),
   // This adds swap to the machine for its duration.
-  lab("sleep", "long-lab", "test/lab/sleep/*"),
+  lab("sleep", "long-lab", "test/lab/sleep/*", "test/lab/network/stack-holding.*"),
   lab("tutorial", "tutorial", "test/lab/tutorial/*"),
   lab("examples", "tutorial", "test/lab/tutorial/examples.*"),
   lab("rented", "tutorial", "test/lab/tutorial/rented.*"),

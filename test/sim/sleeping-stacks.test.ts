@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { updateNode } from "#core/commands/nodes/nodes.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
-import { FakeFreezer } from "#test/fakes/fake-freezer.ts";
+import { FakeFreezer } from "#test/agent/sleep/fake-freezer.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { template } from "#test/fakes/world-model.ts";
 import type { SimContainer } from "./fakes/machine-engine.ts";

@@ -3,11 +3,11 @@
 import { expect, test } from "vitest";
 import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
-import { FakeFreezer } from "#test/fakes/fake-freezer.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
 import { template } from "#test/fakes/world-model.ts";
 import { LightSleep } from "#workers/agent/sleep/light-sleep.ts";
 import { AgentWorld, taskAssignmentOf, taskId } from "../agent-world.ts";
+import { FakeFreezer } from "./fake-freezer.ts";
 
 const HEALTH = { ...template().health, probe: { kind: "http", port: 80, path: "/" }, intervalMs: 1_000 } as const;
 const TASK = taskAssignmentOf(1, { health: HEALTH });

@@ -3,9 +3,9 @@
 import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { FakeFreezer } from "#test/fakes/fake-freezer.ts";
 import { template } from "#test/fakes/world-model.ts";
 import { AgentWorld, taskAssignmentOf, taskId } from "../agent-world.ts";
+import { FakeFreezer } from "./fake-freezer.ts";
 
 const IDLE_MS = 60_000;
 /** With the time between two looks at each end. */

@@ -3,9 +3,9 @@
 import { expect, test } from "vitest";
 import { asId } from "#core/base/ids.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { FakeFreezer } from "#test/fakes/fake-freezer.ts";
 import { StackQueue } from "#workers/agent/sleep/stack-queue.ts";
 import { AgentWorld, IMAGE, taskAssignmentOf, taskId } from "../agent-world.ts";
+import { FakeFreezer } from "./fake-freezer.ts";
 
 const START_MS = 20_000;
 const FULL = { totalBytes: 1_000, availableBytes: 100, swappedBytes: 1_000 };
@@ -94,7 +94,10 @@ test("before a shutdown, the agent stops them two at a time, and leaves other ta
   await world.clock.advance(10 * START_MS);
   await world.stop();
   world.engine.stubborn.add(IMAGE);
-  const queue = new StackQueue({ ...world, log: world.core.log }, () => world.core.assignments.tasks);
+  const queue = new StackQueue(
+    { clock: world.clock, freezer: world.freezer, log: world.core.log },
+    () => world.core.assignments.tasks,
+  );
   const stopped = queue.stopForShutdown(world.engine, world.core.engineView.containers);
   await world.clock.advance(11_000);
   expect(running()).toHaveLength(2);

@@ -28,21 +28,19 @@ function onData(bytes) {
   }
 }
 
-setTimeout(
-  async () => {
-    const database = connect(5432, "db").on("data", onData);
-    database.on("close", () => process.exit(1));
-    const query = (sql) => ask(database, message("Q", `${sql}\0`));
-    await ask(database, message("", "\0\x03\0\0user\0app\0database\0app\0\0"));
-    await query("create table if not exists notes (n int)");
-    createServer(async ({ url }, response) => {
-      const number = /^\/add\/(\d+)$/.exec(url)?.[1];
-      if (number !== undefined) await query(`insert into notes values (${number})`);
-      response.end(
-        await query("select concat('pid=', pg_backend_pid(), ' notes=', string_agg(n::text, ',')) from notes"),
-      );
-    }).listen(8080);
-  },
-  Number(process.env.START_MS ?? 0),
-);
+async function start() {
+  const database = connect(5432, "db").on("data", onData);
+  database.on("close", () => process.exit(1));
+  const query = (sql) => ask(database, message("Q", `${sql}\0`));
+  const answer = async (url) => {
+    const number = /^\/add\/(\d+)$/.exec(url)?.[1];
+    if (number !== undefined) await query(`insert into notes values (${number})`);
+    return await query("select concat('pid=', pg_backend_pid(), ' notes=', string_agg(n::text, ',')) from notes");
+  };
+  await ask(database, message("", "\0\x03\0\0user\0app\0database\0app\0\0"));
+  await query("create table if not exists notes (n int)");
+  createServer(({ url }, response) => void answer(url).then((text) => response.end(text))).listen(8080);
+}
+
+setTimeout(() => void start(), Number(process.env.START_MS ?? 0));
 process.on("SIGTERM", () => process.exit(0));

@@ -171,6 +171,31 @@ test(
   },
 );
 
+test("after a power cut, a request at another node waits for its stack, and makes it start first", LIMITS, async () => {
+  const slow = ["a", "b", "c", "d", "e", "f", "g"].map((letter) => new Site(cluster, `slow-${letter}`));
+  const command = ["sh", "-c", "sleep 15; exec httpd -f -p 80 -h /etc"];
+  await cluster.coordinator.must(["node", "pause", "n2"]);
+  for (const site of slow)
+    site.file.services = { web: { image: site.appImage("nginx"), command, init: true, ...site.route(80) } };
+  await Promise.all(slow.map((site) => site.apply()));
+  await lab.crash("n1");
+  await lab.start("n1");
+  await lab.wait("n1");
+  const isWaiting = async (site: Site) => (await site.tasks("web")).some(({ reason }) => reason.includes("its turn"));
+  const findWaiting = async () =>
+    (await Promise.all(slow.map(isWaiting))).flatMap((waits, index) => (waits ? (slow[index] ?? []) : []));
+  await waitUntil("stacks wait for their turns", WAIT_MS, async () => (await findWaiting()).length >= 4);
+  const taskIdOf = async (site: Site) => (await site.tasks("web"))[0]?.id ?? "";
+  const waiting = await Promise.all((await findWaiting()).map(async (site) => ({ site, id: await taskIdOf(site) })));
+  const last = waiting.toSorted((a, b) => (a.id < b.id ? -1 : 1)).at(-1)?.site ?? expect.fail("no stack waits");
+  const answer = last.get("/passwd", "n2");
+  await waitUntil("the requested stack starts", WAIT_MS, async () => !(await isWaiting(last)));
+  expect((await findWaiting()).length).toBeGreaterThanOrEqual(3);
+  expect(await answer).toContain("root");
+  for (const site of slow) await site.remove();
+  await cluster.coordinator.must(["node", "activate", "n2"]);
+});
+
 test("a stop, a reboot and a drain let the sleeping database close cleanly", LIMITS, async () => {
   await notes.untilAsleep();
   await notes.must("davit stop && davit start");

@@ -3,7 +3,7 @@
 
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { Readiness } from "#core/model/network/routes.ts";
-import type { PlanInput, TaskRun } from "./base/types.ts";
+import type { PlanInput, TaskRun, TimedWait } from "./base/types.ts";
 
 /** Counts from the node's start, or from the turn of the task's stack, so a chain of dependencies does not add up. */
 const MAX_WAIT_MS = 120_000;
@@ -20,15 +20,13 @@ type DependencyState = Readiness | "lost" | "idle";
 
 type Input = Pick<PlanInput, "tasks" | "runs" | "nodeId" | "routesOf" | "readinessOf" | "reboot" | "turns" | "nowMs">;
 
-export type DependencyWait = { readonly reason: string; readonly wakeAtMs: number };
-
 /** Whether a dependency should be there, and is not ready. */
 export function lacksDependency(input: Input, { dependsOn = [] }: TaskAssignment): boolean {
   return dependsOn.some((service) => !["ready", "idle"].includes(stateOf(input, service)));
 }
 
 /** Returns undefined if the task may start. */
-export function dependencyWaitOf(input: Input, assignment: TaskAssignment, run: TaskRun): DependencyWait | undefined {
+export function dependencyWaitOf(input: Input, assignment: TaskAssignment, run: TaskRun): TimedWait | undefined {
   const { reboot, nowMs } = input;
   // For the first start of a new version, the coordinator has just checked the conditions.
   const isNewVersion = assignment.monitorMs !== undefined && run.status.attempt === 1;

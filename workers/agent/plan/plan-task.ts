@@ -57,7 +57,6 @@ import { planReadiness } from "./readiness/plan-readiness.ts";
 import { planRouteRequest } from "./readiness/route-answer.ts";
 import { beginPreparing } from "./reasons.ts";
 import { planResize } from "./resize.ts";
-import { TURN_CHECK_MS, TURN_REASON } from "./stack-turns.ts";
 import { mayStartNow } from "./start-order.ts";
 import {
   readExitInfoOperation,
@@ -483,20 +482,20 @@ function planStart(
   }
   // A start with an unknown result may have happened already.
   const isStarting = run.status.state === "starting" && run.bootId === input.bootId;
-  const dependencyWait = isStarting ? undefined : dependencyWaitOf(input, assignment, run);
-  const reason =
+  const obstacle =
     leaseWaitReason(input, assignment) ??
     holdWaitReason(assignment, containers) ??
     otherWriterReason(input, assignment) ??
-    input.dataWaitReason(assignment) ??
-    dependencyWait?.reason ??
-    (isStarting || input.turns?.take(assignment) !== false ? undefined : TURN_REASON);
+    input.dataWaitReason(assignment);
+  const dependencyWait = isStarting ? undefined : dependencyWaitOf(input, assignment, run);
+  const wait = dependencyWait ?? (isStarting || obstacle !== undefined ? undefined : input.turns?.take(assignment));
+  const reason = obstacle ?? wait?.reason;
   if (reason !== undefined)
     return {
       run: advanceRun(run, "ready", input.nowMs, { reason }),
       operations: [],
       isConverged: true,
-      ...optionalField("wakeAtMs", reason === TURN_REASON ? input.nowMs + TURN_CHECK_MS : dependencyWait?.wakeAtMs),
+      ...optionalField("wakeAtMs", wait?.wakeAtMs),
     };
   // The container may have been created before a reboot. Record the current boot, so that a later exit is not
   // attributed to that reboot.

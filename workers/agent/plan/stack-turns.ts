@@ -2,18 +2,24 @@
 // memory, and all at once they would only push each other into swap, until their time limits end them. Pure.
 
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import type { SleepMemory } from "../sleep/freezer.ts";
 import { isFinalState } from "./base/transitions.ts";
-import type { Operation, PlanInput, StackLimits, TaskRun } from "./base/types.ts";
+import type { Operation, PlanInput, StackLimits, TaskRun, TimedWait } from "./base/types.ts";
 
-export const TURN_REASON = "waits for its turn: stacks with x-davit.idle start a few at a time";
+const TURN_REASON = "waits for its turn: stacks with x-davit.idle start a few at a time";
 /** Nothing wakes the planner when memory becomes free or a turn runs out. */
-export const TURN_CHECK_MS = 1_000;
+const TURN_CHECK_MS = 1_000;
 /** A stack that does not become healthy keeps the others waiting for only this long. */
 const MAX_TURN_MS = 60_000;
 const ROOMY_FRACTION = 0.25;
 
 type Input = Pick<PlanInput, "tasks" | "runs" | "bootId" | "nowMs" | "stoppingContainerIds" | "stackLimits">;
+
+export type SleepMemory = {
+  readonly totalBytes: number;
+  /** Without swap. */
+  readonly availableBytes: number;
+  readonly swappedBytes: number;
+};
 
 /** A stop reads at most what is in swap, so stops take turns only if that does not fit into the memory. */
 export function stackLimitsOf(memory: SleepMemory | undefined): Omit<StackLimits, "requested"> {
@@ -27,7 +33,6 @@ export function stackLimitsOf(memory: SleepMemory | undefined): Omit<StackLimits
 type Progress = {
   /** When its first running task was started. Undefined if none runs. */
   readonly beganAtMs: number | undefined;
-  readonly isWaiting: boolean;
   readonly isUnfinished: boolean;
 };
 
@@ -57,8 +62,13 @@ export class StackTurns {
     return requested.includes(task?.stack ?? "") ? requested.indexOf(task?.stack ?? "") : requested.length;
   }
 
-  /** Call it when nothing else keeps a task from starting. A requested stack need not wait for the others' starts. */
-  take({ stack, stackIdleMs, onlyPrepare }: TaskAssignment): boolean {
+  /** Call it when nothing else keeps a task from starting. Returns undefined if its stack has a turn, or gets one. */
+  take(task: TaskAssignment): TimedWait | undefined {
+    return this.#grant(task) ? undefined : { reason: TURN_REASON, wakeAtMs: this.#input.nowMs + TURN_CHECK_MS };
+  }
+
+  /** A requested stack need not wait for the others' starts. */
+  #grant({ stack, stackIdleMs, onlyPrepare }: TaskAssignment): boolean {
     if (stackIdleMs === undefined || onlyPrepare === true || this.#limits === undefined) return true;
     if (this.#starting.has(stack) || this.#progress.get(stack)?.beganAtMs !== undefined) return true;
     const { starts, requested } = this.#limits;
@@ -69,9 +79,8 @@ export class StackTurns {
 
   /** Returns how long ago the stack's turn began, 0 while it waits, and undefined if it takes no turns. */
   ageMsOf({ stack, stackIdleMs }: TaskAssignment): number | undefined {
-    const progress = stackIdleMs === undefined ? undefined : this.#progress.get(stack);
-    if (progress?.beganAtMs === undefined) return progress?.isWaiting === true ? 0 : undefined;
-    return this.#input.nowMs - progress.beganAtMs;
+    const { nowMs } = this.#input;
+    return stackIdleMs === undefined ? undefined : nowMs - (this.#progress.get(stack)?.beganAtMs ?? nowMs);
   }
 
   /** Leaves out the stops of whole stacks that must wait. An update keeps some task, and never waits. */
@@ -105,7 +114,6 @@ function progressOf({ runs, bootId }: Input, tasks: readonly TaskAssignment[]): 
     (isUp(run) && run.status.healthy === true) || (run?.bootId === bootId && isFinalState(run.status.state));
   return {
     beganAtMs: starts.length === 0 ? undefined : Math.min(...starts),
-    isWaiting: own.some((run) => run?.status.reason === TURN_REASON),
     isUnfinished: !own.every(isDone),
   };
 }

@@ -1,14 +1,8 @@
 // Defines what light sleep needs from the host. Types only.
 
 import type { Counters } from "#core/model/nodes/usage-counters.ts";
+import type { SleepMemory } from "../plan/stack-turns.ts";
 import type { RunningContainer } from "./sleep-groups.ts";
-
-export type SleepMemory = {
-  readonly totalBytes: number;
-  /** Without swap. */
-  readonly availableBytes: number;
-  readonly swappedBytes: number;
-};
 
 /** `insiders` are the addresses whose connections do not count. */
 export interface Freezer {

@@ -66,7 +66,7 @@ function stackGroupOf(input: SleepInput, name: string, tasks: readonly TaskAssig
 function isAtRest({ desired, onlyPrepare, isOneOff }: TaskAssignment, run: TaskRun | undefined): boolean {
   if (run === undefined) return desired === "remove";
   const { state, exhausted } = run.status;
-  if (isFinalState(state)) return desired !== "running" || exhausted === true || run.retryAtMs === undefined;
+  if (isFinalState(state)) return desired !== "running" || exhausted || run.retryAtMs === undefined;
   return state === "ready" && onlyPrepare === true && isOneOff !== true;
 }
 

@@ -204,6 +204,9 @@ export type Reboot = {
   readonly lostServices: ReadonlySet<string> | undefined;
 };
 
+/** Why a task does not start, and when to look again. */
+export type TimedWait = { readonly reason: string; readonly wakeAtMs: number };
+
 /** How many stacks with `x-davit.idle` may start and stop at once, and those that connections wait for, oldest first. */
 export type StackLimits = { readonly starts: number; readonly stops: number; readonly requested: readonly string[] };
 
@@ -271,7 +274,7 @@ export type PlanInput = {
   readonly stackLimits?: (() => StackLimits) | undefined;
   /** `planAgent` adds this for its tasks. */
   readonly turns?: {
-    take(task: TaskAssignment): boolean;
+    take(task: TaskAssignment): TimedWait | undefined;
     ageMsOf(task: TaskAssignment): number | undefined;
   };
   readonly bootId: string;

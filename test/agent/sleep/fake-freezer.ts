@@ -1,6 +1,7 @@
 // A host on which containers can be frozen, watched for connections and moved to swap.
 
-import type { Freezer, SleepMemory } from "#workers/agent/sleep/freezer.ts";
+import type { SleepMemory } from "#workers/agent/plan/stack-turns.ts";
+import type { Freezer } from "#workers/agent/sleep/freezer.ts";
 import type { RunningContainer } from "#workers/agent/sleep/sleep-groups.ts";
 
 type Watch = { readonly address: string; readonly insiders: readonly string[]; readonly onConnection: () => void };
