@@ -108,11 +108,10 @@ remove_programs() {
 
 # The agent adds swap for stacks that sleep, and keeps all else out of it (workers/agent/swap).
 remove_swap() {
-  for device in /dev/mapper/davit-swap-*; do
-    [ -e "$device" ] || continue
-    swapoff "$device" 2>/dev/null
+  for name in $(grep -hs '^davit-swap-' /sys/block/dm-*/dm/name | xargs); do
+    swapoff "/dev/$(dmsetup info --columns --noheadings --options blkdevname "$name")" 2>/dev/null
     # udev opens the device for a moment, and dmsetup prints an error for each try.
-    try dmsetup remove --retry "$device" 2>/dev/null
+    try dmsetup remove --retry "$name" 2>/dev/null
   done
   for file in "$STATE_DIR"/swap/*; do
     for loop in $(losetup --noheadings --output NAME --associated "$file"); do try losetup --detach "$loop"; done

@@ -15,8 +15,10 @@ if [ "$(cat "/sys/block/${loop#/dev/}/loop/dio")" != 1 ]; then
 fi
 key=$(od -An -v -tx1 -N64 /dev/urandom | tr -d ' \n')
 # echo is part of the shell, so no command line has the key.
-echo "0 $(($3 / 512)) crypt aes-xts-plain64 $key 0 $loop 0 1 sector_size:4096" | dmsetup create "$2"
+echo "0 $(($3 / 512)) crypt aes-xts-plain64 $key 0 $loop 0 1 sector_size:4096" | dmsetup create --noudevsync "$2"
+# Containers that start can keep udev busy for long, so nothing waits for its link in /dev/mapper.
+device=/dev/$(dmsetup info --columns --noheadings --options blkdevname "$2")
 # The loop device is in use, so the kernel detaches it only together with the device on it.
 losetup --detach "$loop"
-mkswap "/dev/mapper/$2"
-swapon "/dev/mapper/$2"
+mkswap "$device"
+swapon "$device"

@@ -4,7 +4,7 @@
 set -eu
 if grep -qsx "$2" /sys/block/dm-*/dm/name; then
   # This fails for a piece that was never turned on. One that stays on cannot be removed below.
-  swapoff "/dev/mapper/$2" || true
+  swapoff "/dev/$(dmsetup info --columns --noheadings --options blkdevname "$2")" || true
   dmsetup remove --retry "$2"
 fi
 for loop in $(losetup --noheadings --output NAME --associated "$1/$2"); do losetup --detach "$loop"; done
