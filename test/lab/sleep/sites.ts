@@ -77,7 +77,7 @@ export function notesSite(cluster: Cluster, name: string, startMs = 0): Site {
   copyFileSync(join(import.meta.dirname, "notes-app.cjs"), join(site.path, "app.cjs"));
   site.file.volumes = { db: {} };
   site.file.services = {
-    db: { image: site.appImage("postgres"), volumes: ["db:/var/lib/postgresql/data"] },
+    db: { image: site.appImage("postgres"), stop_signal: "SIGINT", volumes: ["db:/var/lib/postgresql/data"] },
     app: {
       image: site.appImage("node"),
       command: ["node", "/app.cjs"],

@@ -73,7 +73,7 @@ test("WordPress sleeps in swap, and a request at any node wakes it without a coo
 test("commands that only look show that it is asleep, and do not wake it", LIMITS, async () => {
   await bakery.untilAsleep();
   const wakes = await wakeCount(bakery);
-  const showsAsleep = async () => (await bakery.must("davit ps")).match(/asleep/g)?.length === 3;
+  const showsAsleep = async () => (await bakery.must("davit ps bakery")).match(/asleep/g)?.length === 3;
   await waitUntil("ps shows it", WAIT_MS, showsAsleep, 1_000);
   expect(await bakery.must("davit top")).toContain("asleep");
   await bakery.must("davit status && davit logs && davit volume ls && davit deploy --dry-run");
