@@ -41,7 +41,7 @@ export function renderTasks(
     imageCell(shortImage(task.image)),
     task.node ?? "-",
     task.stackAsleep ? paint("quiet", "asleep") : paint(toneOf(task), formatTaskState(task)),
-    formatAge(task.stateAt, nowMs),
+    task.stackAsleep ? "-" : formatAge(task.stateAt, nowMs),
     task.hostPorts.map(formatHostPort).join(" "),
     truncatedInPipe(sanitize(task.reason), MAX_REASON_WIDTH),
   ]);
