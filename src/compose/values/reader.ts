@@ -259,6 +259,8 @@ export class ComposeReader {
     validKeys: readonly string[],
     pattern?: string,
   ): undefined {
+    if (pattern?.endsWith(`.${EXTENSION}`) === true && this.#knownKeys.childrenOf(EXTENSION).has(key))
+      return this.reportProblem(at, path, `applies to the whole stack: write it in ${EXTENSION} at the top level`);
     const suggestion = this.#shouldSuggest ? suggestKey(key, validKeys, pattern, this.#knownKeys) : undefined;
     const correctPath =
       suggestion === undefined && pattern !== undefined ? pathInParent(path, key, pattern, this.#knownKeys) : undefined;

@@ -7,7 +7,7 @@ import type { NodeId } from "../base/ids.ts";
 import { engineDownCondition, isLost, nodeName } from "../facts/nodes/nodes.ts";
 import type { Member } from "../facts/stacks/companions.ts";
 import { unmetStackNeed } from "../facts/stacks/sleeping-stacks.ts";
-import { folderTiesOf, nodeOfPin, slotsOf } from "../facts/volumes/host-folders.ts";
+import { folderTiesOf, nodeOfPin, unpinnedLine, slotsOf } from "../facts/volumes/host-folders.ts";
 import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
 import { isConfiguration } from "../facts/volumes/sent-files.ts";
 import { transferOf } from "../facts/volumes/volume-transfers.ts";
@@ -24,6 +24,8 @@ export type StackData = {
   readonly service: string;
   readonly name: string;
   readonly nodeIds: readonly NodeId[];
+  /** Says how this data stops keeping the stack from another node, which has this name. */
+  readonly remedy: (node: string) => string;
 };
 
 export type StackPlace = {
@@ -67,13 +69,15 @@ export function stackDataOf(state: State, cluster: ClusterUsage, members: readon
       const kind = isConfiguration(state, pin.volume) ? "sentFiles" : "volume";
       const target = kind === "sentFiles" ? transferOf(state, pin.volume.id)?.to : undefined;
       const nodeIds = target ? [target] : cluster.dataNodesFor(pin, { serviceId: service.id, slot });
-      return { kind, service: service.name, name: `volume ${pin.volume.name}`, nodeIds } as const;
+      const remedy = (node: string): string => `run \`davit volume move ${pin.volume.name} ${node}\``;
+      return { kind, service: service.name, name: `volume ${pin.volume.name}`, nodeIds, remedy } as const;
     }),
-    ...folderTiesOf(state, { serviceId: service.id, template, slot }, []).map(({ path, pins }) => ({
+    ...folderTiesOf(state, { serviceId: service.id, template, slot }, []).map((tie) => ({
       kind: "folder" as const,
       service: service.name,
-      name: `${path} of ${service.name}`,
-      nodeIds: pins.map((pin) => nodeOfPin(state, pin)?.id ?? pin.nodeId),
+      name: `${tie.path} of ${service.name}`,
+      nodeIds: tie.pins.map((pin) => nodeOfPin(state, pin)?.id ?? pin.nodeId),
+      remedy: () => `give ${service.name} a named volume, or ${unpinnedLine([tie])} if that data does not matter`,
     })),
   ];
   return members

@@ -167,7 +167,7 @@ export function partnerProblem(world: World, volumes: readonly Volume[], to: Nod
     );
     if (folder === undefined) continue;
     if (volumes.some((volume) => isHiddenFrom(state, volume.stack, stack))) return FOREIGN_SERVICE_REASON;
-    return `all of stack ${stack} must run there (x-davit.idle), and davit does not move the data in ${folder.name}`;
+    return `all of stack ${stack} must run there (x-davit.idle), and davit does not move the data in ${folder.name}: ${folder.remedy(nodeName(state, to))}`;
   }
   return undefined;
 }

@@ -140,7 +140,9 @@ test("the volumes of the stack move together, only to a node that suits all its 
 test("a folder of the host keeps the stack on its node, also the volume of another service", () => {
   const site = deployed({ db: DB, web: { volumes: ["/srv/uploads:/uploads"] } });
   const move = moveVolume({ ref: "shop_db", node: "n2", worldOf: (state) => ({ ...site.world(), state }) });
-  expect(() => site.apply(move)).toThrow("davit does not move the data in /srv/uploads of shop_web");
+  expect(() => site.apply(move)).toThrow(
+    "davit does not move the data in /srv/uploads of shop_web: give shop_web a named volume, or x-davit.unpinned: [",
+  );
 });
 
 test("the services without data follow the data, and data on two nodes does not stop the stack", () => {

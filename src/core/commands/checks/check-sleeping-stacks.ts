@@ -34,11 +34,16 @@ function conflictsOf({ name, mode, scale, template }: ServiceSpec): readonly str
   const { maxPerNode, antiAffinity = [] } = template.placement;
   const replicas = mode.kind === "replicated" ? mode.replicas : 1;
   const avoidsItself = antiAffinity.some(({ service, required }) => required && service === name);
+  const hostPort = template.ports.find(
+    ({ mode: portMode, published: { from, to } }) => portMode === "host" && from > 0 && to - from + 1 < replicas,
+  );
   const conflicts = [
     isGlobalService({ mode }) && `runs on every node, but ${ONE_NODE}: move the service to another stack`,
     maxPerNode > 0 &&
       replicas > maxPerNode &&
       `has ${replicas} replicas and allows ${maxPerNode} on a node, but ${ONE_NODE}: remove max_replicas_per_node`,
+    hostPort !== undefined &&
+      `has ${replicas} replicas that need port ${hostPort.published.from} of their host, but ${ONE_NODE}: remove 'mode: host'`,
     avoidsItself && replicas > 1 && `keeps its replicas apart, but ${ONE_NODE}: remove its anti-affinity`,
     template.container.networkMode === "host" &&
       "has network_mode: host, where davit sees no connection that could wake the stack: publish its ports instead",
@@ -97,7 +102,11 @@ function nodesForStack(state: State, stack: string): StackNodes {
 
 function describeSplit(state: State, data: readonly StackData[]): string {
   const places = data.map(({ name, nodeIds }) => `${name} on ${nodeIds.map((id) => nodeName(state, id)).join(" or ")}`);
-  return `${ONE_NODE}, but its data is on several (${[...new Set(places)].join("; ")}): bring it together with \`davit volume move\`, or remove ${KEY}`;
+  const [target] = (data.find(({ kind }) => kind === "volume") ?? data[0])?.nodeIds ?? [];
+  const remedies = data.flatMap(({ nodeIds, remedy }) =>
+    target === undefined || nodeIds.includes(target) ? [] : remedy(nodeName(state, target)),
+  );
+  return `${ONE_NODE}, but its data is on several (${[...new Set(places)].join("; ")}): ${[...new Set(remedies)].join(", and ")}, or remove ${KEY}`;
 }
 
 /** Returns what keeps a stack awake, or in memory. `after` is the state after the deployment. */

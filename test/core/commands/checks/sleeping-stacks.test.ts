@@ -33,6 +33,10 @@ test.each<[string, Services]>([
   ["has network_mode: host", { web: { network_mode: "host" } }],
   ["has on_lease_lost: stop", { web: { "x-davit": { on_lease_lost: "stop" } } }],
   ["already sleeps with its stack", { web: { expose: [80], "x-davit": { scale: { min: 0 } } } }],
+  [
+    "need port 8099 of their host",
+    { web: { deploy: { replicas: 2 }, ports: [{ target: 80, published: 8099, mode: "host" }] } },
+  ],
   ["has 2 replicas and allows 1", { web: { deploy: { replicas: 2, placement: { max_replicas_per_node: 1 } } } }],
   [
     "keeps its replicas apart",
@@ -65,11 +69,15 @@ test("data on two nodes is refused, and so is a constraint that leads away from 
     ALWAYS_AWAKE,
   );
   expect(() => site.deployFile({ db: DB, files })).toThrow(
-    "its data is on several (volume shop_db on n1; volume shop_files on n2): bring it together with `davit volume move`",
+    "its data is on several (volume shop_db on n1; volume shop_files on n2): run `davit volume move shop_files n1`",
   );
   expect(() => site.deployFile({ db: DB, web: on("node.hostname == n2") })).toThrow(
     "the node with its data cannot run it (n1 lacks node.hostname == n2 for shop_web)",
   );
+});
+
+test("the key in a service is refused with its right place", () => {
+  expect(refusalOf(() => new Site().deployFile({ web: { "x-davit": { idle: "10m" } } }))).toContain("at the top level");
 });
 
 test("a cluster without a new agent refuses the stack", () => {
