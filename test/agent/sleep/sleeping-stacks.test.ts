@@ -124,6 +124,25 @@ test("a stack stays awake while a health check fails, so that a broken task is f
   expect(freezer.frozen.size).toBe(2);
 });
 
+test.each([
+  ["is no work", 0, 2],
+  ["hides no work", 0.1, 0],
+])("what its health checks use %s", async (_what, cores, frozen) => {
+  const { world, freezer } = await startShop();
+  const use = async (ms: number, share: number) => {
+    await world.clock.advance(ms);
+    freezer.counters = { receivedBytes: 0, cpuSeconds: freezer.counters.cpuSeconds + (ms / 1_000) * share };
+  };
+  const runner = world.core.lightSleep?.guardProbes({
+    probe: async () => (await Promise.resolve(), await use(800, 1), { ok: true, output: "" }),
+  });
+  for (let ms = 0; ms < 2 * SLEEP_MS; ms += 200) {
+    await runner?.probe({ taskId: DB.taskId, containerId: "", address: DB.address, health: HEALTH });
+    await use(200, cores);
+  }
+  expect(freezer.frozen.size).toBe(frozen);
+});
+
 test("work that has begun just before the end of the idle time is not frozen", async () => {
   const { world, freezer } = await startShop();
   await world.clock.advance(IDLE_MS + 5_000);

@@ -138,7 +138,9 @@ test(
     const image = cache.appImage("checked");
     const onFirstNode = { deploy: { placement: { constraints: ["node.hostname == n1"] } } };
     cache.file["networks"] = { default: { name: "shared" } };
+    const busyCheck = { test: "timeout 0.5 sh -c 'while :; do :; done'; true", interval: "1s" };
     cache.file.services = {
+      checker: { image, healthcheck: busyCheck },
       store: {
         image,
         ports: ["6379:6379"],

@@ -162,9 +162,10 @@ export class LightSleep {
         if (sleeper?.skipsProbes === true) return { ok: true, output: "", isSkipped: true };
         const isWaking = sleeper?.isWaking === true;
         const hasFailed = this.#probes.get(taskId)?.hasFailed === true;
+        const endProbe = sleeper?.beginProbe();
         const probe = { result: runner.probe(target), endMs: Infinity, hasFailed };
         this.#probes.set(taskId, probe);
-        const result = await probe.result;
+        const result = await probe.result.finally(endProbe);
         [probe.endMs, probe.hasFailed] = [this.#context.clock.bootMs(), !result.ok];
         return isWaking && !result.ok ? { ...result, isSkipped: true } : result;
       },

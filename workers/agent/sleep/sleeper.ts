@@ -5,8 +5,8 @@ import { reasonOf } from "#core/base/errors.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { Freezer } from "./freezer.ts";
-import { isNearlyIdle, withSample, type WorkSample } from "./own-work.ts";
 import type { Member, RunningContainer, SleepGroup } from "./sleep-groups.ts";
+import { WorkMeter } from "./work-meter.ts";
 
 /** The time between two looks at a group that is awake: a fifth of its idle time, within these limits. */
 const CHECK_MS = { min: 2_000, max: 15_000 } as const;
@@ -33,7 +33,12 @@ export type SleeperContext = {
 };
 
 /** `dozing`: it is about to be frozen, and begins no health checks. */
-type Watch = { phase: "watched" | "dozing" | "frozen"; readonly sinceMs: number; readonly ending: AbortController };
+type Watch = {
+  phase: "watched" | "dozing" | "frozen";
+  readonly sinceMs: number;
+  readonly ending: AbortController;
+  readonly meter?: WorkMeter;
+};
 
 export class Sleeper {
   readonly group: SleepGroup;
@@ -44,7 +49,6 @@ export class Sleeper {
   /** A sidecar has the network of another member. */
   readonly #reachable: readonly Member[];
   #watch: Watch | undefined;
-  #samples: readonly WorkSample[] = [];
   #timer: Timer | undefined;
   #thawedAtMs = -Infinity;
 
@@ -70,6 +74,11 @@ export class Sleeper {
     return this.group.kind === "stack" && this.#context.clock.bootMs() - this.#thawedAtMs < SWAP_IN_MS;
   }
 
+  /** What the tasks do until the result is called is a health check, and no work. */
+  beginProbe(): (() => void) | undefined {
+    return this.#watch?.meter?.standStill();
+  }
+
   /** Thaws the group, and begins its idle time again. */
   wake(cause: string): void {
     this.end(cause);
@@ -80,7 +89,6 @@ export class Sleeper {
   end(cause: string): void {
     const [watch, { freezer, log, onFrozenChange }] = [this.#watch, this.#context];
     this.#watch = undefined;
-    this.#samples = [];
     this.#timer?.cancel();
     if (watch?.phase === "frozen") for (const container of this.#containers) freezer.thaw(container);
     watch?.ending.abort();
@@ -95,11 +103,7 @@ export class Sleeper {
     this.#timer = this.#context.clock.after(delayMs, () => {
       if (this.#watch === undefined && this.#isInUse()) return this.#checkLater();
       const isNew = this.#watch === undefined;
-      const watch = (this.#watch ??= {
-        phase: "watched",
-        sinceMs: this.#context.clock.bootMs(),
-        ending: new AbortController(),
-      });
+      const watch = (this.#watch ??= this.#newWatch());
       this.#check(watch, isNew).catch((error: unknown) => {
         if (watch !== this.#watch) return;
         const { kind, name } = this.group;
@@ -108,6 +112,13 @@ export class Sleeper {
         this.#checkLater(FAILURE_RETRY_MS);
       });
     });
+  }
+
+  #newWatch(): Watch {
+    const { clock, freezer } = this.#context;
+    const readCounters = () => this.#containers.map((container) => freezer.readCounters(container));
+    const meter = this.group.kind === "stack" && { meter: new WorkMeter(clock, readCounters, this.#idleMs) };
+    return { phase: "watched", sinceMs: clock.bootMs(), ending: new AbortController(), ...meter };
   }
 
   /** Whatever wakes the group meanwhile ends `watch`, and plans the next check. */
@@ -153,13 +164,9 @@ export class Sleeper {
     return mustStayAwake(this.group.members) || this.#reachable.some(hasClients);
   }
 
-  /** The coordinator has found a service in light sleep idle already. */
-  #isDue({ sinceMs }: Watch): boolean {
-    if (this.group.kind === "task") return true;
-    const { freezer, clock } = this.#context;
-    const counters = this.#containers.map((container) => freezer.readCounters(container));
-    this.#samples = withSample(this.#samples, counters, clock.bootMs(), this.#idleMs);
-    return clock.bootMs() - sinceMs >= this.#idleMs && isNearlyIdle(this.#samples);
+  /** The coordinator has found a service in light sleep idle already, so it has no meter. */
+  #isDue({ sinceMs, meter }: Watch): boolean {
+    return meter === undefined || (meter.isNearlyIdle() && this.#context.clock.bootMs() - sinceMs >= this.#idleMs);
   }
 
   async #swapOut(watch: Watch): Promise<void> {
