@@ -40,7 +40,7 @@ class SleepingCluster extends BaseObserver {
         // The watches end with an agent. What it has frozen stays so.
         const freezer = new FakeFreezer();
         for (const id of this.#freezers.get(host)?.frozen ?? []) freezer.frozen.add(id);
-        freezer.memory = { totalBytes: 1_000, availableBytes: 100, swappedBytes: 1_000 };
+        freezer.memory = { availableBytes: 100, swappedBytes: 1_000 };
         this.#freezers.set(host, freezer);
         return freezer;
       };

@@ -408,7 +408,7 @@ async function createComponents(
       networkControllers: controllers,
       connectionCounter: conntrack,
       activity: createServiceActivity(conntrack, ingress, clock),
-      freezer: createFreezer(engine, paths.runtimeDir, log),
+      freezer: createFreezer(engine, paths.runtimeDir, clock, log),
       peers: { links: new TcpLinks(), verifierOf },
     },
     identityOf(config, bootId),

@@ -14,7 +14,7 @@ export class FakeFreezer implements Freezer {
   clients: readonly string[] = [];
   /** Those of each container. */
   counters = { cpuSeconds: 0, receivedBytes: 0 };
-  memory: SleepMemory = { totalBytes: 1_000, availableBytes: 900, swappedBytes: 0 };
+  memory: SleepMemory = { availableBytes: 8 * 1024 ** 3, swappedBytes: 0 };
   hasSwap = true;
   /** Runs while a watch is being set up. */
   beforeWatch: () => void = () => undefined;

@@ -59,7 +59,6 @@ test("a task that was woken stays awake without a coordinator, reports it, and s
     readyContainerOf: () => ({ id: "c1", pid: 1, address: TASK.address }),
     reportWoken: (ids) => void reports.push(...ids),
   });
-  sleep.setEngineRunning(true);
   sleep.start(routes(true));
   await clock.advance(5_000);
   freezer.connect();

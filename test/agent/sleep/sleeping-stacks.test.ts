@@ -187,6 +187,13 @@ test.each<[string, (world: AgentWorld) => unknown]>([
   expect(freezer.frozen.size).toBe(0);
 });
 
+test("a Docker that is only slow wakes nothing", async () => {
+  const { world, freezer } = await sleepingShop();
+  world.engine.fail("ping", "timeout", "it did not answer within 4 s");
+  await world.clock.advance(20_000);
+  expect([world.core.statusText, freezer.frozen.size]).toEqual([expect.stringContaining("did not answer"), 2]);
+});
+
 test("a command in one task keeps all thawed", async () => {
   const { world, freezer } = await sleepingShop();
   await world.core.lightSleep?.whileThawed(taskId(2), async () => {

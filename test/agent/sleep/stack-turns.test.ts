@@ -8,7 +8,7 @@ import { AgentWorld, IMAGE, taskAssignmentOf, taskId } from "../agent-world.ts";
 import { FakeFreezer } from "./fake-freezer.ts";
 
 const START_MS = 20_000;
-const FULL = { totalBytes: 1_000, availableBytes: 100, swappedBytes: 1_000 };
+const FULL = { availableBytes: 1.5 * 1024 ** 3, swappedBytes: 2 * 1024 ** 3 };
 
 /** Returns the tasks of stacks with a database and a program. Each needs START_MS to become healthy. */
 function stacks(count: number, changes: Partial<TaskAssignment> = {}): readonly TaskAssignment[] {
@@ -55,9 +55,9 @@ test("with little free memory one starts at a time, and a requested one does not
   expect(running().toSorted()).toEqual(["site0", "site2", "site3"]);
 });
 
-test("a stack that does not become healthy gives up its turn after a minute", async () => {
+test("a stack that does not become healthy gives up its turn after two minutes", async () => {
   const { world, running } = await startAgent(stacks(2, { settleMs: 3_600_000 }), FULL);
-  await world.clock.advance(50_000);
+  await world.clock.advance(110_000);
   expect(running()).toHaveLength(1);
   await world.clock.advance(12_000);
   expect(running()).toHaveLength(2);

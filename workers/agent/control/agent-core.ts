@@ -356,7 +356,6 @@ export class AgentCore implements SharedSessionState {
         // After a restart, Docker may have recreated its own firewall rules in front of davit's.
         if (wasUnavailable) this.#network.recheck();
         this.#guards?.start();
-        this.lightSleep?.setEngineRunning(true);
         this.#reconciler.resume();
         this.#outage.recordRecovery();
       },
@@ -364,11 +363,11 @@ export class AgentCore implements SharedSessionState {
         this.pauses.recordEvent(event);
         this.lightSleep?.recordEvent(event);
       },
-      onFailure: (error) => this.#outage.recordFailure(error),
-      pause: () => {
-        this.#reconciler.pause();
-        this.lightSleep?.setEngineRunning(false);
+      onFailure: (error) => {
+        this.#outage.recordFailure(error);
+        this.lightSleep?.recordEngineFailure(error);
       },
+      pause: () => this.#reconciler.pause(),
       wake: () => this.#reconciler.wake(),
     };
   }

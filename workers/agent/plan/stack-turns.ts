@@ -9,13 +9,14 @@ const TURN_REASON = "waits for its turn: stacks with x-davit.idle start a few at
 /** Nothing wakes the planner when memory becomes free or a turn runs out. */
 const TURN_CHECK_MS = 1_000;
 /** A stack that does not become healthy keeps the others waiting for only this long. */
-const MAX_TURN_MS = 60_000;
-const ROOMY_FRACTION = 0.25;
+const MAX_TURN_MS = 120_000;
+const MAX_STARTS = 3;
+/** Nothing tells how large a stack is before it has started. Most are smaller than this. */
+const BYTES_PER_START = 1024 ** 3;
 
 type Input = Pick<PlanInput, "tasks" | "runs" | "bootId" | "nowMs" | "stoppingContainerIds" | "stackLimits">;
 
 export type SleepMemory = {
-  readonly totalBytes: number;
   /** Without swap. */
   readonly availableBytes: number;
   readonly swappedBytes: number;
@@ -23,9 +24,9 @@ export type SleepMemory = {
 
 /** A stop reads at most what is in swap, so stops take turns only if that does not fit into the memory. */
 export function stackLimitsOf(memory: SleepMemory | undefined): Omit<StackLimits, "requested"> {
-  const { totalBytes = 0, availableBytes = 0, swappedBytes = 0 } = memory ?? {};
+  const { availableBytes = Infinity, swappedBytes = 0 } = memory ?? {};
   return {
-    starts: availableBytes >= totalBytes * ROOMY_FRACTION ? 3 : 1,
+    starts: Math.min(MAX_STARTS, Math.max(1, Math.floor(availableBytes / BYTES_PER_START))),
     stops: swappedBytes <= availableBytes ? Infinity : 2,
   };
 }

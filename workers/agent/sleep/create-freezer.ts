@@ -1,16 +1,18 @@
 // Creates the Freezer for a real host. It pauses the containers of idle services and stacks through their cgroups, and
 // watches for the connections that should resume them.
 
+import type { Clock } from "#ports/clock.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import { isProcessAlive } from "../host/live-containers.ts";
+import { lowerPriority } from "../host/low-priority.ts";
 import { LinuxBridgePorts } from "../network/firewall/linux-bridge-ports.ts";
 import { runOnHost } from "../os/run-command.ts";
 import { watchInterface } from "./connection-watch.ts";
 import type { Freezer } from "./freezer.ts";
 import { HostFreezer } from "./host-freezer.ts";
 
-export function createFreezer(engine: ContainerEngine, runtimeDir: string, log: Log): Freezer {
+export function createFreezer(engine: ContainerEngine, runtimeDir: string, clock: Clock, log: Log): Freezer {
   const ports = new LinuxBridgePorts(runOnHost, engine, log);
   /** By process ID. A stack with traffic gets a new watch every few seconds, and finding an interface starts programs. */
   const known = new Map<number, { readonly id: string; readonly index: number }>();
@@ -18,6 +20,7 @@ export function createFreezer(engine: ContainerEngine, runtimeDir: string, log: 
     root: "",
     runtimeDir,
     log,
+    lowerPriority: (processGroup) => lowerPriority({ clock, log, run: runOnHost }, processGroup),
     async watchClients({ id, pid }, clients, onClient) {
       if (known.get(pid)?.id !== id) {
         for (const other of known.keys()) if (other === pid || !isProcessAlive(other)) known.delete(other);

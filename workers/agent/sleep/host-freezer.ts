@@ -10,6 +10,7 @@ import { freezerPathOf, holdFrozen, thaw, type ThawResult, writeFreezer } from "
 import { meminfoBytes } from "../host/proc.ts";
 import { containerCounters } from "../host/usage.ts";
 import type { SleepMemory } from "../plan/stack-turns.ts";
+import { observePrograms, type ProgramObserver } from "../volumes/base/program.ts";
 import type { Clients } from "./connection-watch.ts";
 import type { Freezer } from "./freezer.ts";
 import type { RunningContainer } from "./sleep-groups.ts";
@@ -21,6 +22,8 @@ export type HostFreezerContext = {
   readonly root: string;
   readonly runtimeDir: string;
   readonly log: Log;
+  /** Moving memory to swap takes a whole core, which the agent's priority would take from the tasks and from Docker. */
+  readonly lowerPriority?: ProgramObserver;
   readonly watchClients: (container: RunningContainer, clients: Clients, onClient: () => void) => Promise<() => void>;
 };
 
@@ -56,7 +59,6 @@ export class HostFreezer implements Freezer {
     const meminfo = readTextOrEmpty(`${this.#context.root}/proc/meminfo`);
     const bytes = (name: string): number => meminfoBytes(meminfo, name);
     return {
-      totalBytes: bytes("MemTotal"),
       availableBytes: bytes("MemAvailable"),
       swappedBytes: bytes("SwapTotal") - bytes("SwapFree") - bytes("SwapCached"),
     };
@@ -82,7 +84,7 @@ export class HostFreezer implements Freezer {
   }
 
   swapOut(containers: readonly RunningContainer[], signal: AbortSignal): Promise<boolean> {
-    return swapOut(this.#context.root, containers, signal);
+    return observePrograms(this.#context.lowerPriority, () => swapOut(this.#context.root, containers, signal));
   }
 
   #forget(id: string, result: ThawResult): void {

@@ -8,7 +8,7 @@ import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { Routes } from "#core/model/network/routes.ts";
 import type { NodeStatus } from "#core/model/records.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
-import type { EngineEvent } from "#ports/container-engine.ts";
+import { EngineError, type EngineEvent } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import type { ProbeRunner } from "../tasks/prober.ts";
 import type { Freezer } from "./freezer.ts";
@@ -53,7 +53,7 @@ export class LightSleep {
   #swapping: Promise<unknown> = Promise.resolve();
   #wokenTimer: Timer | undefined;
   #factsTimer: Timer | undefined;
-  #state: "paused" | "running" | "stopped" = "paused";
+  #isStopped = false;
 
   constructor(context: LightSleepContext) {
     this.#context = context;
@@ -84,15 +84,18 @@ export class LightSleep {
     this.setRoutes(routes);
   }
 
-  /** Nothing sleeps while Docker is away: at its start, it would take a frozen container for one that it has paused. */
-  setEngineRunning(isRunning: boolean): void {
-    if (this.#state !== "stopped") this.#state = isRunning ? "running" : "paused";
-    if (!isRunning) this.update();
+  /**
+   * A Docker that has gone may be stopping its containers, without any event. One that is only slow wakes nothing, which
+   * would make a busy host busier.
+   */
+  recordEngineFailure(error: unknown): void {
+    if (!(error instanceof EngineError) || error.kind !== "unreachable") return;
+    for (const sleeper of this.#sleepers.values()) sleeper.wake("the end of Docker");
   }
 
   /** Thaws all tasks, because nothing would wake them without the agent. */
   stop(): void {
-    this.#state = "stopped";
+    this.#isStopped = true;
     this.update();
     for (const timer of [this.#wokenTimer, this.#factsTimer]) timer?.cancel();
   }
@@ -114,7 +117,7 @@ export class LightSleep {
     const { runs, readyContainerOf } = this.#context;
     const tasks = [...this.#context.tasks()];
     const input = { tasks, runs: runs(), readyContainerOf, sleepingServices: this.#asleep.difference(this.#woken) };
-    const groups = new Map((this.#state === "running" ? sleepGroupsOf(input) : []).map((one) => [one.key, one]));
+    const groups = new Map((this.#isStopped ? [] : sleepGroupsOf(input)).map((one) => [one.key, one]));
     for (const [key, sleeper] of this.#sleepers) {
       if (groups.has(key)) continue;
       this.#sleepers.delete(key);
