@@ -35,7 +35,7 @@ function filesIn({ path, text }: Source): readonly Source[] {
 
 /** The manual also shows an x-davit without the keys above it. */
 function withParent(block: string): string {
-  if (block.includes("context:")) return block;
+  if (/context:|top level/.test(block)) return block;
   return `${/backup:|copies:/.test(block) ? "volumes" : "services"}:\n a:\n${block.replaceAll(/^/gm, "  ")}`;
 }
 
