@@ -1,10 +1,10 @@
 // A host on which containers can be frozen, watched for connections and moved to swap.
 
 import type { SleepMemory } from "#workers/agent/plan/stack-turns.ts";
-import type { Freezer } from "#workers/agent/sleep/freezer.ts";
+import type { Freezer, WatchListener } from "#workers/agent/sleep/freezer.ts";
 import type { RunningContainer } from "#workers/agent/sleep/sleep-groups.ts";
 
-type Watch = { readonly address: string; readonly insiders: readonly string[]; readonly onConnection: () => void };
+type Watch = { readonly address: string; readonly insiders: readonly string[]; readonly listener: WatchListener };
 
 export class FakeFreezer implements Freezer {
   readonly frozen = new Set<string>();
@@ -23,9 +23,9 @@ export class FakeFreezer implements Freezer {
     return this.clients.some((client) => !insiders.includes(client));
   }
 
-  async watchConnections({ address }: RunningContainer, insiders: readonly string[], onConnection: () => void) {
+  async watchConnections({ address }: RunningContainer, insiders: readonly string[], listener: WatchListener) {
     this.beforeWatch();
-    const watch = { address, insiders, onConnection };
+    const watch = { address, insiders, listener };
     this.watches.add(watch);
     return () => void this.watches.delete(watch);
   }
@@ -58,7 +58,7 @@ export class FakeFreezer implements Freezer {
 
   /** Without `to`, every container gets a connection. */
   connect(to?: string, from = "192.0.2.1"): void {
-    for (const { address, insiders, onConnection } of this.watches)
-      if (address === (to ?? address) && !insiders.includes(from)) onConnection();
+    for (const { address, insiders, listener } of this.watches)
+      if (address === (to ?? address) && !insiders.includes(from)) listener("client");
   }
 }

@@ -187,6 +187,21 @@ test.each<[string, (world: AgentWorld) => unknown]>([
   expect(freezer.frozen.size).toBe(0);
 });
 
+test("a watch that ends during a health check is replaced, so that the stack can still be woken", async () => {
+  const { world, freezer } = await startShop();
+  await world.clock.advance(IDLE_MS / 2);
+  const probe = () => world.clock.sleep(100).then(() => ({ ok: true, output: "" }));
+  const target = { taskId: DB.taskId, containerId: "", address: DB.address, health: HEALTH };
+  void world.core.lightSleep?.guardProbes({ probe }).probe(target);
+  const watch = [...freezer.watches].find(({ address }) => address === DB.address) ?? expect.fail("no watch");
+  freezer.watches.delete(watch);
+  watch.listener("ended");
+  await world.clock.advance(SLEEP_MS);
+  expect(freezer.frozen.size).toBe(2);
+  freezer.connect(DB.address);
+  expect(freezer.frozen.size).toBe(0);
+});
+
 test("a Docker that is only slow wakes nothing", async () => {
   const { world, freezer } = await sleepingShop();
   world.engine.fail("ping", "timeout", "it did not answer within 4 s");

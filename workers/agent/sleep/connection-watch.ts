@@ -7,6 +7,7 @@ import { dlopen, ptr } from "bun:ffi";
 import { close } from "node:fs";
 import { parseCidr } from "#core/base/ip-address.ts";
 import { PROBE_PORT } from "../peers/tcp-links.ts";
+import type { WatchListener } from "./freezer.ts";
 
 const AF_PACKET = 17;
 /** SOCK_DGRAM, so that packets start with their IP header, with SOCK_NONBLOCK and SOCK_CLOEXEC. */
@@ -80,14 +81,11 @@ function openLibc() {
 
 let libc: ReturnType<typeof openLibc> | undefined;
 
-/**
- * Calls `onConnection` when a client's packet goes out through the host's interface with this index, or when
- * the interface disappears. Resolves with the function that ends the watch.
- */
+/** Watches what goes out through the host's interface with this index. Resolves with the function that ends the watch. */
 export async function watchInterface(
   interfaceIndex: number,
   clients: Clients,
-  onConnection: () => void,
+  listener: WatchListener,
 ): Promise<() => void> {
   libc ??= openLibc();
   // With the protocol 0, the socket gets no packet until it has its filter and its interface.
@@ -103,7 +101,7 @@ export async function watchInterface(
       libc.bind(fd, link, link.length) === 0;
     const duplicate = isBound ? libc.fcntl(fd, F_DUPFD_CLOEXEC, 0) : -1;
     if (duplicate < 0) throw new Error(`cannot watch the network interface ${interfaceIndex}`);
-    const handlers = { data: onConnection, close: onConnection, error: onConnection };
+    const handlers = { data: () => listener("client"), close: () => listener("ended"), error: () => listener("ended") };
     // Bun's types describe this form of the options, but `connect` does not list it.
     const options: Bun.FdSocketOptions = { fd: duplicate, socket: handlers };
     const socket = await Bun.connect(options as unknown as Bun.TCPSocketConnectOptions);

@@ -21,7 +21,7 @@ export function createFreezer(engine: ContainerEngine, runtimeDir: string, clock
     runtimeDir,
     log,
     lowerPriority: (processGroup) => lowerPriority({ clock, log, run: runOnHost }, processGroup),
-    async watchClients({ id, pid }, clients, onClient) {
+    async watchClients({ id, pid }, clients, listener) {
       if (known.get(pid)?.id !== id) {
         for (const other of known.keys()) if (other === pid || !isProcessAlive(other)) known.delete(other);
         const index = await ports.hostInterfaceIndex(id);
@@ -29,7 +29,7 @@ export function createFreezer(engine: ContainerEngine, runtimeDir: string, clock
       }
       const index = known.get(pid)?.index;
       if (index === undefined) throw new Error("its container has no link to the node's bridge");
-      return await watchInterface(index, clients, onClient);
+      return await watchInterface(index, clients, listener);
     },
   });
 }

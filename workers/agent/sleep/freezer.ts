@@ -4,15 +4,18 @@ import type { Counters } from "#core/model/nodes/usage-counters.ts";
 import type { SleepMemory } from "../plan/stack-turns.ts";
 import type { RunningContainer } from "./sleep-groups.ts";
 
+/** A watch ends by itself if it fails, or if the container's interface goes down. */
+export type WatchListener = (event: "client" | "ended") => void;
+
 /** `insiders` are the addresses whose connections do not count. */
 export interface Freezer {
   /** Whether a client is connected to a port of the container. */
   hasClients(container: RunningContainer, insiders: readonly string[]): boolean;
-  /** Calls `onConnection` for each new client, or if the watch fails. Resolves with a function that ends the watch. */
+  /** Resolves with a function that ends the watch. */
   watchConnections(
     container: RunningContainer,
     insiders: readonly string[],
-    onConnection: () => void,
+    listener: WatchListener,
   ): Promise<() => void>;
   readCounters(container: RunningContainer): Counters;
   readMemory(): SleepMemory;

@@ -12,7 +12,7 @@ import { containerCounters } from "../host/usage.ts";
 import type { SleepMemory } from "../plan/stack-turns.ts";
 import { observePrograms, type ProgramObserver } from "../volumes/base/program.ts";
 import type { Clients } from "./connection-watch.ts";
-import type { Freezer } from "./freezer.ts";
+import type { Freezer, WatchListener } from "./freezer.ts";
 import type { RunningContainer } from "./sleep-groups.ts";
 import { hasTcpClients, servedUdpPorts } from "./sockets.ts";
 import { swapOut } from "./swap-out.ts";
@@ -24,7 +24,11 @@ export type HostFreezerContext = {
   readonly log: Log;
   /** Moving memory to swap takes a whole core, which the agent's priority would take from the tasks and from Docker. */
   readonly lowerPriority?: ProgramObserver;
-  readonly watchClients: (container: RunningContainer, clients: Clients, onClient: () => void) => Promise<() => void>;
+  readonly watchClients: (
+    container: RunningContainer,
+    clients: Clients,
+    listener: WatchListener,
+  ) => Promise<() => void>;
 };
 
 export class HostFreezer implements Freezer {
@@ -45,10 +49,10 @@ export class HostFreezer implements Freezer {
   watchConnections(
     container: RunningContainer,
     insiders: readonly string[],
-    onClient: () => void,
+    listener: WatchListener,
   ): Promise<() => void> {
     const udpPorts = servedUdpPorts(this.#readSockets(container, "udp"));
-    return this.#context.watchClients(container, { address: container.address, insiders, udpPorts }, onClient);
+    return this.#context.watchClients(container, { address: container.address, insiders, udpPorts }, listener);
   }
 
   readCounters({ id, pid }: RunningContainer): Counters {

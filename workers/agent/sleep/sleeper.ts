@@ -4,7 +4,7 @@
 import { reasonOf } from "#core/base/errors.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
-import type { Freezer } from "./freezer.ts";
+import type { Freezer, WatchListener } from "./freezer.ts";
 import type { Member, RunningContainer, SleepGroup } from "./sleep-groups.ts";
 import { WorkMeter } from "./work-meter.ts";
 
@@ -142,16 +142,17 @@ export class Sleeper {
   async #beginWatch(watch: Watch): Promise<void> {
     const { signal } = watch.ending;
     for (const { task, container } of this.#reachable) {
-      const onConnection = (): void => this.#onConnection(watch, task.taskId);
-      const stop = await this.#context.freezer.watchConnections(container, this.#insiders, onConnection);
+      const listener: WatchListener = (event) => this.#onWatchEvent(watch, task.taskId, event);
+      const stop = await this.#context.freezer.watchConnections(container, this.#insiders, listener);
       if (signal.aborted) return stop();
       signal.addEventListener("abort", stop);
     }
   }
 
-  #onConnection(watch: Watch, taskId: string): void {
+  #onWatchEvent(watch: Watch, taskId: string, event: Parameters<WatchListener>[0]): void {
     const { clock, probedUntilMs, onClient } = this.#context;
     if (watch !== this.#watch) return;
+    if (event === "ended") return this.wake("the end of its watch");
     // The connection of a health check comes from the node's address, like those of the ingress.
     if (watch.phase !== "frozen" && clock.bootMs() <= probedUntilMs(taskId) + PROBE_ECHO_MS) return;
     this.wake("a connection");
