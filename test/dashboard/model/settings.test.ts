@@ -71,7 +71,7 @@ test("the dashboard shows a function's file and timeout in its settings, but no 
 
 test("the dashboard shows every setting of a fully configured service under a valid Compose key", () => {
   const isKnown = (key: string): boolean => {
-    let path = "services.*";
+    let path = key === "x-davit.idle" ? "" : "services.*";
     for (const part of key.split(".")) {
       // the rest of the key is a name that the user has chosen, such as that of a label
       if (KNOWN_KEYS.childrenOf(path).size === 0 && KNOWN_KEYS.pathOf(path, part) !== `${path}.*`) break;
