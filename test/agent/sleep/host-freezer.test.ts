@@ -6,10 +6,12 @@ import { dirname, join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { silentLog } from "#test/fakes/silent-log.ts";
 import { freezerPathOf, holdFrozen } from "#workers/agent/host/cgroup-freezer.ts";
+import type { Clients } from "#workers/agent/sleep/connection-watch.ts";
 import { HostFreezer } from "#workers/agent/sleep/host-freezer.ts";
 
 const CONTAINER = { id: "abc", pid: 7, address: "10.210.1.10" };
 const root = mkdtempSync(join(tmpdir(), "davit-freezer-"));
+let watched: Clients | undefined;
 afterAll(() => rmSync(root, { recursive: true }));
 
 function write(path: string, text: string): void {
@@ -18,7 +20,11 @@ function write(path: string, text: string): void {
 }
 
 function newFreezer(): HostFreezer {
-  return new HostFreezer({ root, runtimeDir: root, log: silentLog, watchClients: async () => () => undefined });
+  const watchClients = async (_: unknown, clients: Clients) => {
+    watched = clients;
+    return { change: (next: Clients) => void (watched = next), stop: () => void (watched = undefined) };
+  };
+  return new HostFreezer({ root, runtimeDir: root, log: silentLog, watchClients });
 }
 
 test.each([
@@ -81,11 +87,20 @@ test("the watch covers the UDP ports that a container serves, and not those of i
     "0B00007F:8000 00000000:0000 07",
   ];
   write("proc/7/net/udp", sockets.map((socket, index) => `  ${index}: ${socket} 0\n`).join(""));
-  const watched: unknown[] = [];
-  const watchClients = async (_: unknown, clients: unknown) => () => void watched.push(clients);
-  const freezer = new HostFreezer({ root, runtimeDir: root, log: silentLog, watchClients });
-  (await freezer.watchConnections(CONTAINER, [], () => undefined))();
-  expect(watched).toEqual([{ address: CONTAINER.address, insiders: [], udpPorts: [51_820] }]);
+  await newFreezer().watchConnections(CONTAINER, [], () => undefined);
+  expect(watched).toEqual({ address: CONTAINER.address, insiders: [], udpPorts: [51_820] });
+});
+
+test("a UDP port that a container has opened during its idle time wakes it too", async () => {
+  const freezer = newFreezer();
+  write("proc/7/cgroup", "0::/docker/abc\n");
+  write("sys/fs/cgroup/docker/abc/cgroup.freeze", "0");
+  write("proc/7/net/udp", "");
+  await freezer.watchConnections(CONTAINER, [], () => undefined);
+  write("proc/7/net/udp", "  0: 00000000:CA6C 00000000:0000 07 0\n");
+  freezer.freeze(CONTAINER);
+  expect(watched?.udpPorts).toEqual([51_820]);
+  freezer.thaw(CONTAINER);
 });
 
 test.each([
@@ -99,7 +114,7 @@ test.each([
   };
   write("proc/7/cgroup", cgroups);
   write(`sys/fs/cgroup/${folder}/memory.stat`, "inactive_anon 1024000\nactive_anon 1024000\n");
-  write(`sys/fs/cgroup/${folder}/memory.current`, "9000000");
+  if (file === "memory.reclaim") write(`sys/fs/cgroup/${folder}/memory.current`, value);
   write(`sys/fs/cgroup/${folder}/${file}`, "");
   expect([await swapOut(0), await swapOut(1_500)]).toEqual([
     [false, ""],

@@ -173,6 +173,29 @@ test(
   },
 );
 
+test("a datagram to a port that a sidecar has opened late wakes the stack, and is answered", LIMITS, async () => {
+  const site = new Site(cluster, "echo");
+  const echo =
+    "const s = require('dgram').createSocket('udp4'); s.on('message', (m, from) => s.send(m, from.port, from.address));" +
+    "process.on('SIGUSR2', () => s.bind(7007)); setInterval(() => {}, 1e9)";
+  const image = site.appImage("node");
+  site.file["x-davit"] = { idle: "30s" };
+  site.file.services = {
+    main: { image, init: true, command: ["sleep", "infinity"], ports: ["7007:7007/udp"] },
+    side: { image, init: true, command: ["node", "-e", echo], network_mode: "service:main" },
+  };
+  await site.apply();
+  const { node = "" } = (await site.tasks("main"))[0] ?? {};
+  const countWatches = async () => Number(await lab.on(node, "wc -l </proc/net/packet"));
+  const before = await countWatches();
+  await waitUntil("its watch has begun", WAIT_MS, async () => (await countWatches()) > before);
+  await lab.on(node, "pkill -USR2 -f '^node -e const s = '");
+  await site.untilAsleep(node);
+  const ask = `exec 3<>/dev/udp/${lab.ip(node)}/7007; echo hello >&3; head -n1 <&3`;
+  expect(await runOrThrow(["bash", "-c", ask])).toContain("hello");
+  await site.remove();
+});
+
 test("after a power cut, a request at another node waits for its stack, and makes it start first", LIMITS, async () => {
   const slow = ["a", "b", "c", "d", "e", "f", "g"].map((letter) => new Site(cluster, `slow-${letter}`));
   const command = ["sh", "-c", "sleep 15; exec httpd -f -p 80 -h /etc"];

@@ -36,6 +36,6 @@ export function withCheckAdopted(request: ContainerRequest, check: EngineImage["
   return { ...request, task: { ...task, health }, labels: { ...labels, [CHECK_LABEL]: JSON.stringify(health) } };
 }
 
-export function readAdoptedCheck({ [CHECK_LABEL]: text = "" }: Labels): HealthSpec | undefined {
-  return tryRead(() => JSON.parse(text) as HealthSpec);
+export function readAdoptedCheck({ [CHECK_LABEL]: text }: Labels): HealthSpec | undefined {
+  return text === undefined ? undefined : tryRead(() => JSON.parse(text) as HealthSpec);
 }

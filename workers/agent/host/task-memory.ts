@@ -43,13 +43,8 @@ const MAX_NAMED_PROCESSES = 32;
 
 /** `root` is the directory that contains /proc and /sys. */
 export function createMemoryReader(root: string, kill: (pid: number) => void): MemoryReader {
-  const cgroupOf = ({ id, pid }: Container): string | undefined => {
-    const groups = parseCgroups(pid === undefined ? "" : readTextOrEmpty(`${root}/proc/${pid}/cgroup`), id);
-    const group = groups.get("memory") ?? groups.get("");
-    return group && `${root}/sys/fs/cgroup/${group}`;
-  };
   const processesOf = (container: Container): readonly number[] => {
-    const cgroup = cgroupOf(container);
+    const cgroup = memoryCgroupOf(root, container);
     if (cgroup === undefined || container.pid === undefined) return [];
     // An init system in the container has moved the first process to a subgroup.
     const listed = readTextOrEmpty(`${cgroup}/cgroup.procs`).split("\n").map(Number);
@@ -60,7 +55,7 @@ export function createMemoryReader(root: string, kill: (pid: number) => void): M
     readStalledMs: () =>
       Number(/^full .*total=(\d+)/m.exec(readTextOrEmpty(`${root}/proc/pressure/memory`))?.[1] ?? 0) / 1_000,
     readContainer(container) {
-      const cgroup = cgroupOf(container);
+      const cgroup = memoryCgroupOf(root, container);
       if (cgroup === undefined) return undefined;
       const { residentBytes, swappedBytes } = readCgroupMemory(cgroup);
       return { residentBytes, swappedBytes: swappedBytes ?? swappedBytesOf(root, processesOf(container)) };
@@ -82,6 +77,13 @@ export function createMemoryReader(root: string, kill: (pid: number) => void): M
       for (const pid of processesOf(container)) tryRead(() => kill(pid));
     },
   };
+}
+
+/** Returns the folder of the container's memory cgroup, or undefined if the container has ended. */
+export function memoryCgroupOf(root: string, { id, pid }: Container): string | undefined {
+  const groups = parseCgroups(pid === undefined ? "" : readTextOrEmpty(`${root}/proc/${pid}/cgroup`), id);
+  const group = groups.get("memory") ?? groups.get("");
+  return group && `${root}/sys/fs/cgroup/${group}`;
 }
 
 function readHostMemory(root: string): HostMemory {

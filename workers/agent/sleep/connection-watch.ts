@@ -28,6 +28,8 @@ export type Clients = {
   readonly udpPorts: readonly number[];
 };
 
+export type InterfaceWatch = { readonly change: (clients: Clients) => void; readonly stop: () => void };
+
 /** One instruction of the kernel's packet filter (classic BPF). A comparison skips a number of instructions. */
 type Instruction = readonly [operation: number, operand: number, skipIfEqual?: number, skipOtherwise?: number];
 
@@ -81,34 +83,37 @@ function openLibc() {
 
 let libc: ReturnType<typeof openLibc> | undefined;
 
-/** Watches what goes out through the host's interface with this index. Resolves with the function that ends the watch. */
+/** Watches what goes out through the host's interface with this index. */
 export async function watchInterface(
   interfaceIndex: number,
   clients: Clients,
   listener: WatchListener,
-): Promise<() => void> {
-  libc ??= openLibc();
+): Promise<InterfaceWatch> {
+  const { setsockopt, bind, fcntl, socket: openSocket } = (libc ??= openLibc());
   // With the protocol 0, the socket gets no packet until it has its filter and its interface.
-  const fd = libc.socket(AF_PACKET, SOCKET_TYPE, 0);
+  const fd = openSocket(AF_PACKET, SOCKET_TYPE, 0);
   if (fd < 0) throw new Error("the kernel refuses a packet socket");
   // The last close of a packet socket takes about 20 ms. Bun would close it on the main thread, so Bun gets a duplicate
   // of the descriptor. The original is closed last, by `close` on another thread.
   const release = (): void => close(fd, () => undefined);
+  const change = (next: Clients): void => {
+    if (setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, filterProgram(filterFor(next)), PROGRAM_HEAD_BYTES) !== 0)
+      throw new Error("the kernel refuses a packet filter");
+  };
   try {
-    const [program, link] = [filterProgram(filterFor(clients)), linkAddress(interfaceIndex)];
-    const isBound =
-      libc.setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, program, PROGRAM_HEAD_BYTES) === 0 &&
-      libc.bind(fd, link, link.length) === 0;
-    const duplicate = isBound ? libc.fcntl(fd, F_DUPFD_CLOEXEC, 0) : -1;
+    change(clients);
+    const link = linkAddress(interfaceIndex);
+    const duplicate = bind(fd, link, link.length) === 0 ? fcntl(fd, F_DUPFD_CLOEXEC, 0) : -1;
     if (duplicate < 0) throw new Error(`cannot watch the network interface ${interfaceIndex}`);
     const handlers = { data: () => listener("client"), close: () => listener("ended"), error: () => listener("ended") };
     // Bun's types describe this form of the options, but `connect` does not list it.
     const options: Bun.FdSocketOptions = { fd: duplicate, socket: handlers };
     const socket = await Bun.connect(options as unknown as Bun.TCPSocketConnectOptions);
-    return () => {
+    const stop = (): void => {
       socket.terminate();
       release();
     };
+    return { change, stop };
   } catch (error) {
     release();
     throw error;

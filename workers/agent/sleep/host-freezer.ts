@@ -11,7 +11,7 @@ import { meminfoBytes } from "../host/proc.ts";
 import { containerCounters } from "../host/usage.ts";
 import type { SleepMemory } from "../plan/stack-turns.ts";
 import { observePrograms, type ProgramObserver } from "../volumes/base/program.ts";
-import type { Clients } from "./connection-watch.ts";
+import type { Clients, InterfaceWatch } from "./connection-watch.ts";
 import type { Freezer, WatchListener } from "./freezer.ts";
 import type { RunningContainer } from "./sleep-groups.ts";
 import { hasTcpClients, servedUdpPorts } from "./sockets.ts";
@@ -28,7 +28,7 @@ export type HostFreezerContext = {
     container: RunningContainer,
     clients: Clients,
     listener: WatchListener,
-  ) => Promise<() => void>;
+  ) => Promise<InterfaceWatch>;
 };
 
 export class HostFreezer implements Freezer {
@@ -36,6 +36,8 @@ export class HostFreezer implements Freezer {
   readonly #folder: string;
   /** By container ID. */
   readonly #releases = new Map<string, () => ThawResult>();
+  /** By container ID. Each makes a watch cover the UDP ports that the container serves by now. */
+  readonly #renewals = new Map<string, () => void>();
 
   constructor(context: HostFreezerContext) {
     this.#context = context;
@@ -46,13 +48,24 @@ export class HostFreezer implements Freezer {
     return hasTcpClients(this.#readSockets(container, "tcp"), insiders);
   }
 
-  watchConnections(
+  async watchConnections(
     container: RunningContainer,
     insiders: readonly string[],
     listener: WatchListener,
   ): Promise<() => void> {
-    const udpPorts = servedUdpPorts(this.#readSockets(container, "udp"));
-    return this.#context.watchClients(container, { address: container.address, insiders, udpPorts }, listener);
+    const { id, address } = container;
+    const clients = (): Clients => ({
+      address,
+      insiders,
+      udpPorts: servedUdpPorts(this.#readSockets(container, "udp")),
+    });
+    const watch = await this.#context.watchClients(container, clients(), listener);
+    const renew = (): void => watch.change(clients());
+    this.#renewals.set(id, renew);
+    return () => {
+      if (this.#renewals.get(id) === renew) this.#renewals.delete(id);
+      watch.stop();
+    };
   }
 
   readCounters({ id, pid }: RunningContainer): Counters {
@@ -74,6 +87,7 @@ export class HostFreezer implements Freezer {
     writeFileSync(`${this.#folder}/${id}`, path);
     this.#releases.set(id, holdFrozen(path));
     writeFreezer(path, true);
+    this.#renewals.get(id)?.();
   }
 
   thaw({ id }: RunningContainer): void {

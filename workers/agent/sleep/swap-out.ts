@@ -2,7 +2,7 @@
 
 import { readTextOrEmpty } from "#disk/read-file.ts";
 import { meminfoBytes } from "../host/proc.ts";
-import { parseCgroups } from "../host/usage.ts";
+import { memoryCgroupOf } from "../host/task-memory.ts";
 import { runProgram } from "../volumes/base/program.ts";
 import type { RunningContainer } from "./sleep-groups.ts";
 
@@ -13,16 +13,16 @@ export async function swapOut(
   signal: AbortSignal,
 ): Promise<boolean> {
   // A page that was still being written at the end of the first round leaves the memory in the second.
-  for (const { id, pid } of [...containers, ...containers]) {
-    const groups = parseCgroups(readTextOrEmpty(`${root}/proc/${pid}/cgroup`), id);
-    const folder = `${root}/sys/fs/cgroup/${groups.get("memory") ?? groups.get("")}`;
+  for (const container of [...containers, ...containers]) {
+    const folder = memoryCgroupOf(root, container);
+    if (folder === undefined) continue;
     const read = (name: string): string => readTextOrEmpty(`${folder}/${name}`);
     const counters = read("memory.stat").matchAll(/^(?:in)?active_anon (\d+)$/gm);
     const ownBytes = counters.reduce((sum, [, bytes]) => sum + Number(bytes), 0);
     if (meminfoBytes(readTextOrEmpty(`${root}/proc/meminfo`), "SwapFree") <= ownBytes) return false;
-    const [file, value] = groups.has("memory")
-      ? ["memory.force_empty", "0"]
-      : ["memory.reclaim", read("memory.current")];
+    // Only cgroup v2 has this file.
+    const allBytes = read("memory.current");
+    const [file, value] = allBytes === "" ? ["memory.force_empty", "0"] : ["memory.reclaim", allBytes];
     // The write lasts until the memory is on the disk, and only a signal ends it when the container wakes. Its result
     // says nothing: cgroup v2 reports an error unless it has freed every byte. That error is EAGAIN, on which `tee`
     // from coreutils 9.2 on would write again for ever.

@@ -14,8 +14,10 @@ if [ "$(cat "/sys/block/${loop#/dev/}/loop/dio")" != 1 ]; then
   exit 1
 fi
 key=$(od -An -v -tx1 -N64 /dev/urandom | tr -d ' \n')
+# The kernel's workers would encrypt at their own priority. Without them (Linux 5.9), the writer does it at its low one.
+options="2 sector_size:4096 no_write_workqueue"
 # echo is part of the shell, so no command line has the key.
-echo "0 $(($3 / 512)) crypt aes-xts-plain64 $key 0 $loop 0 1 sector_size:4096" | dmsetup create --noudevsync "$2"
+echo "0 $(($3 / 512)) crypt aes-xts-plain64 $key 0 $loop 0 $options" | dmsetup create --noudevsync "$2"
 # Containers that start can keep udev busy for long, so nothing waits for its link in /dev/mapper.
 device=/dev/$(dmsetup info --columns --noheadings --options blkdevname "$2")
 # The loop device is in use, so the kernel detaches it only together with the device on it.
