@@ -50,6 +50,7 @@ test("a frozen task gets no health checks, and gets them again when a connection
 test("a task that was woken stays awake without a coordinator, reports it, and sleeps again when the routes say so", async () => {
   const [clock, freezer, reports] = [new FakeClock(), new FakeFreezer(), [] as unknown[]];
   const sleep = new LightSleep({
+    whileSwapOpen: (write) => write(),
     freezer,
     clock,
     log: silentLog,

@@ -7,7 +7,6 @@ import { expect, test } from "vitest";
 import { createSwapHost } from "#workers/agent/swap/linux-swap.ts";
 import { folderWith, swapsOf } from "../host/kernel-files.ts";
 
-const [SITE, WEB] = ["a".repeat(64), "b".repeat(64)];
 const MODULES = `lib/modules/${release()}`;
 
 function hostAt(root: string) {
@@ -38,8 +37,8 @@ test.each([
   ["hasDmCrypt", { [`${MODULES}/kernel/drivers/md/dm-crypt.ko.xz`]: "" }],
   ["hasDmCrypt", { [`${MODULES}/modules.builtin`]: "kernel/drivers/md/dm-crypt.ko\n" }],
   ["hasDmCrypt", { [`${MODULES}/modules.builtin`]: "" }],
-  ["hasSwapAccounting", { "sys/fs/cgroup/memory/memory.memsw.usage_in_bytes": "" }],
-  ["hasSwapAccounting", { "sys/fs/cgroup/cgroup.controllers": "", "sys/fs/cgroup/system.slice/memory.swap.max": "" }],
+  ["hasCgroupV2", { "proc/mounts": "cgroup2 /sys/fs/cgroup cgroup2 rw,nosuid,nsdelegate,memory_recursiveprot 0 0\n" }],
+  ["hasSwapAccounting", { "sys/fs/cgroup/system.slice/memory.swap.max": "" }],
 ] as const)("%s is known from the files %j", (fact, files) => {
   const bare = { [`${MODULES}/modules.builtin`]: "kernel/fs/ext4/ext4.ko\n" };
   expect([factsWith(bare)[fact], factsWith({ ...bare, ...files })[fact]]).toEqual([false, true]);
@@ -54,38 +53,47 @@ test("a script that fails says why", async () => {
   await expect(hostAt(folderWith({})).add("davit-swap-1", 1)).rejects.toThrow("No space left");
 });
 
+const CGROUPS = "sys/fs/cgroup";
+const SLICE = `${CGROUPS}/davit_sleep.slice`;
+
+test("only stacks that sleep may use the swap, until any later agent undoes that", () => {
+  const limits = { "davit_sleep.slice": "max", "system.slice": "max", "user.slice": "50", "never.slice": "0" };
+  const pathOf = (name: string) => `${CGROUPS}/${name}/memory.swap.max`;
+  const root = folderWith(Object.fromEntries(Object.entries(limits).map(([name, value]) => [pathOf(name), value])));
+  const readLimits = () => Object.keys(limits).map((name) => readFileSync(`${root}/${pathOf(name)}`, "utf8"));
+  hostAt(root).reserve();
+  expect(readLimits()).toEqual(["max", "0", "0", "0"]);
+  // systemd changes a limit while davit's is set, and again just before it is undone.
+  writeFileSync(`${root}/${pathOf("user.slice")}`, "60");
+  hostAt(root).reserve();
+  expect(readLimits()).toEqual(["max", "0", "0", "0"]);
+  writeFileSync(`${root}/${pathOf("system.slice")}`, "7");
+  hostAt(root).endReservation();
+  expect([readLimits(), existsSync(`${root}/swap-limits`)]).toEqual([["max", "7", "60", "0"], false]);
+});
+
+test("the stacks' own memory has no cached files, and their limit is read as it was set", async () => {
+  const { slice } = hostAt(
+    folderWith({
+      [`${SLICE}/memory.current`]: "1000\n",
+      [`${SLICE}/memory.stat`]: "anon 500\ninactive_file 200\nactive_file 100\nslab_reclaimable 50\n",
+      [`${SLICE}/memory.high`]: "max\n",
+    }),
+  );
+  expect(slice.read()).toEqual({ ownBytes: 650, limitBytes: Infinity });
+  await slice.setLimit(4_096);
+  expect(slice.read().limitBytes).toBe(4_096);
+  await slice.setLimit(Infinity);
+  expect(slice.read().limitBytes).toBe(Infinity);
+});
+
 test.each([
-  ["v2", "sys/fs/cgroup", "memory.swap.max", "max", { "sys/fs/cgroup/cgroup.controllers": "" }],
-  ["v1", "sys/fs/cgroup/memory", "memory.swappiness", "60", {}],
-])(
-  "only stacks that sleep may use the swap, until any later agent undoes that: cgroup %s",
-  (_, top, file, open, more) => {
-    const allowed = [
-      "system.slice",
-      "system.slice/system-davit_t.slice",
-      `system.slice/system-davit_t.slice/docker-${SITE}.scope`,
-    ];
-    const others = [`docker/${WEB}`, "system.slice/docker.service", "user.slice/user-0.slice/session-1.scope"];
-    const files = [...allowed, ...others].map((cgroup) => [`${top}/${cgroup}/${file}`, `${open}\n`]);
-    const root = folderWith({
-      ...more,
-      ...Object.fromEntries(files),
-      [`${top}/system.slice/never.service/${file}`]: "0",
-    });
-    const pathOf = (cgroup: string) => `${root}/${top}/${cgroup}/${file}`;
-    const limitsOf = (cgroups: readonly string[]) =>
-      cgroups.map((cgroup) => readFileSync(pathOf(cgroup), "utf8").trim());
-    // The agent does not know the new container yet.
-    hostAt(root).reserveFor(new Set());
-    hostAt(root).reserveFor(new Set([SITE]));
-    expect([...limitsOf(allowed), ...limitsOf(others)]).toEqual([open, open, open, "0", "0", "0"]);
-    // Docker changes a limit while davit's is set, and again just before it is undone.
-    writeFileSync(pathOf(`docker/${WEB}`), "50");
-    hostAt(root).reserveFor(new Set([SITE]));
-    expect(limitsOf(others)).toEqual(["0", "0", "0"]);
-    writeFileSync(pathOf("system.slice/docker.service"), "7");
-    hostAt(root).endReservation();
-    expect(limitsOf([...others, "system.slice/never.service"])).toEqual(["50", "7", open, "0"]);
-    expect(existsSync(`${root}/swap-limits`)).toBe(false);
-  },
-);
+  ["open", "max", true],
+  ["closed", "0", false],
+  ["unused", "max", false],
+] as const)("with a gate that is %s, the stacks' swap is limited to %s", (state, limit, isProtected) => {
+  const root = folderWith({ [`${SLICE}/memory.min`]: "1", [`${SLICE}/memory.swap.max`]: "1" });
+  const read = (file: string) => readFileSync(`${root}/${SLICE}/${file}`, "utf8");
+  hostAt(root).slice.setGate(state);
+  expect([read("memory.swap.max"), read("memory.min") !== "0"]).toEqual([limit, isProtected]);
+});

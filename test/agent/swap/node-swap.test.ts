@@ -17,6 +17,7 @@ const WEB = taskAssignmentOf(2);
 const OWN_SWAP: SwapArea = { piece: undefined, bytes: GIB, usedBytes: 0 };
 const ABLE = {
   isContainer: false,
+  hasCgroupV2: true,
   hasSwapAccounting: true,
   hasDmCrypt: true,
   hasDmsetup: true,
@@ -34,7 +35,13 @@ class Host implements SwapHost {
   stackBytes = 100 * MIB;
   tasks: readonly TaskAssignment[] = [];
   containers: readonly ObservedContainer[] = [];
-  reservedFor: readonly string[] | undefined;
+  isReserved = false;
+  gate = "";
+  readonly slice = {
+    read: () => ({ ownBytes: 0, limitBytes: Infinity }),
+    setGate: (state: string) => void (this.gate = state),
+    setLimit: async () => undefined,
+  };
   isAddBroken = false;
   counts = { reads: 0, adds: 0, changes: 0 };
   swap = this.startAgent();
@@ -87,7 +94,7 @@ class Host implements SwapHost {
   async add(piece: string, bytes: number) {
     this.counts.adds++;
     this.files.set(piece, bytes);
-    if (this.isAddBroken || this.reservedFor === undefined) throw new Error("no swap");
+    if (this.isAddBroken || !this.isReserved) throw new Error("no swap");
     this.areas = [...this.areas, { piece, bytes, usedBytes: 0 }];
   }
 
@@ -96,12 +103,12 @@ class Host implements SwapHost {
     this.areas = this.areas.filter((area) => area.piece !== piece);
   }
 
-  reserveFor(containerIds: ReadonlySet<string>) {
-    this.reservedFor = [...containerIds];
+  reserve() {
+    this.isReserved = true;
   }
 
   endReservation() {
-    this.reservedFor = undefined;
+    this.isReserved = false;
   }
 }
 
@@ -110,10 +117,10 @@ test("a node has swap from the assignment of a stack that sleeps until its last 
   expect(await host.run([WEB])).toEqual([]);
   expect(await host.run([WEB, SITE], [WEB], 0)).toEqual([1_024]);
   await host.run([WEB, SITE], [WEB, SITE], 0);
-  expect([host.reservedFor, host.swap.readProblem()]).toEqual([[SITE.taskId], undefined]);
+  expect([host.isReserved, host.gate, host.swap.readProblem()]).toEqual([true, "closed", undefined]);
   expect(await host.run([WEB], [WEB, SITE])).toEqual([1_024]);
   expect(await host.run([WEB, { ...SITE, desired: "shutdown" }], [WEB])).toEqual([]);
-  expect([host.files.size, host.reservedFor]).toEqual([0, undefined]);
+  expect([host.files.size, host.isReserved, host.gate]).toEqual([0, false, "unused"]);
 });
 
 test("a node without a stack that sleeps is looked at only once", async () => {
@@ -127,11 +134,11 @@ test("a host's own swap is used as it is, and replaces davit's if it comes later
   const host = new Host();
   host.areas = [OWN_SWAP];
   host.facts = { hasDmsetup: false };
-  expect([await host.run([SITE]), host.reservedFor, host.swap.readProblem()]).toEqual([[], undefined, undefined]);
+  expect([await host.run([SITE]), host.isReserved, host.swap.readProblem()]).toEqual([[], false, undefined]);
   const later = new Host();
   await later.run([SITE]);
   later.areas.push(OWN_SWAP);
-  expect([await later.run(), later.reservedFor]).toEqual([[], undefined]);
+  expect([await later.run(), later.isReserved]).toEqual([[], false]);
 });
 
 test("the swap stays ahead of the stacks, up to eight times the memory, and shrinks with them", async () => {
@@ -170,7 +177,7 @@ test("a piece stays while its pages would not fit in memory, and others stay out
   await host.run([SITE]);
   host.fill(900 * MIB);
   host.disk.otherBytes = 95 * GIB;
-  expect([await host.run(), await host.run([]), host.reservedFor]).toEqual([[1_024], [1_024], []]);
+  expect([await host.run(), await host.run([]), host.isReserved]).toEqual([[1_024], [1_024], true]);
   host.availableBytes = 1.5 * GIB;
   expect(await host.run([])).toEqual([]);
 });
@@ -190,6 +197,7 @@ test("a new agent keeps the pieces in use, and after a reboot it replaces their 
 
 test.each<[Partial<SwapFacts>, string]>([
   [{ isContainer: true }, "container"],
+  [{ hasCgroupV2: false }, "cgroup v2"],
   [{ hasSwapAccounting: false }, "swapaccount=1"],
   [{ hasDmCrypt: false }, "dm-crypt"],
   [{ hasSafeFileSystem: false }, "ext4 or XFS"],
@@ -200,21 +208,21 @@ test.each<[Partial<SwapFacts>, string]>([
   host.facts = facts;
   expect(host.swap.readProblem()).toContain(words);
   await host.run([SITE]);
-  expect([host.counts.adds, host.reservedFor]).toEqual([0, undefined]);
+  expect([host.counts.adds, host.isReserved]).toEqual([0, false]);
 });
 
 test("a host that is a container leaves alone the pieces of the machine around it", async () => {
   const host = new Host();
   host.facts = { isContainer: true };
   host.areas = [{ piece: "davit-swap-1", bytes: GIB, usedBytes: 0 }];
-  expect([await host.run([]), host.reservedFor]).toEqual([[1_024], undefined]);
+  expect([await host.run([]), host.isReserved]).toEqual([[1_024], false]);
 });
 
 test("a failure is reported, leaves nothing behind, and is tried again after a minute", async () => {
   const host = new Host();
   host.isAddBroken = true;
   await host.run([SITE], [SITE], 50_000);
-  expect([host.counts, host.files.size, host.reservedFor]).toMatchObject([{ adds: 1, changes: 1 }, 0, undefined]);
+  expect([host.counts, host.files.size, host.isReserved]).toMatchObject([{ adds: 1, changes: 1 }, 0, false]);
   expect(host.swap.readProblem()).toContain("journalctl");
   host.isAddBroken = false;
   expect([await host.run([SITE], [SITE], 20_000), host.swap.readProblem()]).toEqual([[1_024], undefined]);

@@ -16,6 +16,7 @@ const SITES = [1, 2, 3, 4, 5, 6];
 const HELD_BYTES = 240 * MIB;
 const SECRET = "TOP-SECRET";
 const SWAP_FOLDER = "/var/lib/davit/swap";
+const SLICE = "/sys/fs/cgroup/davit_sleep.slice";
 const TEST_MS = 2 * VM_TIMEOUT_MS;
 /**
  * Fills its memory with the secret. Each request counts a visit over its one connection to the database, and `/all`
@@ -70,8 +71,7 @@ afterAll(() => cluster.down());
 const on = (script: string) => lab.on("n1", script);
 const stackOf = (site: number) => new LabStack(cluster, `site${site}`);
 const readPieces = () => on("tail -n +2 /proc/swaps | cut -d' ' -f1");
-const ofOther = (file: string) =>
-  on(`cat /sys/fs/cgroup/system.slice/docker-$(docker ps -q --no-trunc -f name=other_web).scope/${file}`);
+const ofOthers = (file: string) => on(`cat /sys/fs/cgroup/{system,user}.slice/${file} | sort -u`);
 
 async function pushSite() {
   const folder = mkdtempSync(join(lab.directory, "data-"));
@@ -95,19 +95,21 @@ async function deploy(site: number) {
 async function untilAllSleep(sites = SITES) {
   await eventually(
     "all stacks sleep",
-    () => on("cat /sys/fs/cgroup/system.slice/docker-*.scope/cgroup.freeze | grep -c 1"),
+    () => on(`cat ${SLICE}/docker-*.scope/cgroup.freeze | grep -c 1`),
     (count) => Number(count) === 2 * sites.length,
   );
 }
 
+async function visit(site: number, path: string) {
+  // Emulation encrypts a few megabytes a second.
+  const url = `http://${lab.ip("n1")}:${8000 + site}${path}`;
+  const count = Number(await runOrThrow(["curl", "-fsS", "--noproxy", "*", url], { timeoutMs: VM_TIMEOUT_MS }));
+  expect({ site, count }).toEqual({ site, count: (visits.get(site) ?? 0) + 1 });
+  visits.set(site, count);
+}
+
 async function visitInTurn(path = "/") {
-  for (const site of SITES) {
-    // Emulation encrypts a few megabytes a second.
-    const url = `http://${lab.ip("n1")}:${8000 + site}${path}`;
-    const count = Number(await runOrThrow(["curl", "-fsS", "--noproxy", "*", url], { timeoutMs: VM_TIMEOUT_MS }));
-    expect({ site, count }).toEqual({ site, count: (visits.get(site) ?? 0) + 1 });
-    visits.set(site, count);
-  }
+  for (const site of SITES) await visit(site, path);
 }
 
 async function expectNoRestarts() {
@@ -148,16 +150,26 @@ test("a secret in a sleeping task's memory is in the swap, but not in its files"
   );
 });
 
-test("another task and the host's services have no swap, also after Docker or systemd has reset their limits", async () => {
-  const ofServices = (file: string) =>
-    on(`cat /sys/fs/cgroup/system.slice/{davit-agent,docker,containerd}.service/${file} | sort -u`);
-  expect([await ofOther("memory.swap.current"), await ofServices("memory.swap.max")]).toEqual(["0", "0"]);
-  await on("docker update --memory 80m --memory-swap 160m $(docker ps -q -f name=other_web); systemctl daemon-reload");
+test(
+  "the host goes on while all stacks are requested at once, and other programs fill the disk cache",
+  async () => {
+    await on("systemd-run --unit=reader sh -c 'while :; do tar c /usr /var/lib/docker | cat >/dev/null; done'");
+    await Promise.all(SITES.map((site) => visit(site, "/all")));
+    await on("systemctl stop reader");
+    await expectNoRestarts();
+  },
+  TEST_MS,
+);
+
+test("other tasks and the host's services have no swap, also after systemd has reset their limits", async () => {
+  expect([await ofOthers("memory.swap.current"), await ofOthers("memory.swap.max")]).toEqual(["0", "0"]);
+  await on("systemctl daemon-reload");
   await eventually(
     "the limits are back",
-    async () => [await ofOther("memory.swap.max"), await ofServices("memory.swap.max")],
-    (limits) => limits.every((limit) => limit === "0"),
+    () => ofOthers("memory.swap.max"),
+    (limit) => limit === "0",
   );
+  expect(await on(`cat ${SLICE}/memory.high`)).not.toBe("max");
 });
 
 test("the swap stays when the agent is killed, and the next agent removes an incomplete piece", async () => {
@@ -213,8 +225,8 @@ test(
     await expectNoSwap();
     await eventually(
       "the limit is back",
-      () => ofOther("memory.swap.max"),
-      (limit) => Number(limit) >= 64 * MIB,
+      () => ofOthers("memory.swap.max"),
+      (limit) => limit === "max",
     );
   },
   TEST_MS,
@@ -226,5 +238,5 @@ test("the removal of the node removes the swap", async () => {
   expect(await readPieces()).not.toBe("");
   await davit(cluster, "node", "rm", "n1", "--force", "--yes");
   await expectNoSwap();
-  expect(await on("cat /sys/fs/cgroup/system.slice/docker.service/memory.swap.max")).toBe("max");
+  expect(await ofOthers("memory.swap.max")).toBe("max");
 });

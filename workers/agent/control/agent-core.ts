@@ -239,6 +239,7 @@ export class AgentCore implements SharedSessionState {
       runs: () => this.runs.all,
       readyContainerOf: (task) => this.readyContainerOf(task),
       onChange: () => this.sendNodeReport(),
+      whileSwapOpen: (write) => this.#guards?.swap?.gate.whileOpen(write) ?? write(),
       reportWoken: (waiting) => this.sendFrame({ type: "activity", waiting, active: [] }),
     });
   }

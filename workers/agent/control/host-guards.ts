@@ -17,7 +17,7 @@ type Agent = Omit<GuardContext, "containers"> & { readonly assignments: Assignme
 export class HostGuards {
   readonly #disk: DiskGuard;
   readonly #memory: MemoryGuard;
-  readonly #swap: NodeSwap | undefined;
+  readonly swap: NodeSwap | undefined;
 
   constructor({ assignments, view, ...agent }: Agent, { disk, memory, swap }: NonNullable<AgentPorts["usage"]>) {
     const containers: GuardContext["containers"] = () =>
@@ -28,7 +28,7 @@ export class HostGuards {
     this.#disk = new DiskGuard({ ...agent, containers }, disk);
     this.#memory = new MemoryGuard({ ...agent, containers }, memory);
     const tasks = { tasks: () => assignments.tasks, containers: () => view.containers };
-    this.#swap = swap && new NodeSwap({ ...agent, ...tasks }, swap, memory);
+    this.swap = swap && new NodeSwap({ ...agent, ...tasks }, swap, memory);
   }
 
   get diskShortage(): DiskShortage | undefined {
@@ -39,7 +39,7 @@ export class HostGuards {
     const growth = { ...optionalField("disk", this.#disk.growth), ...optionalField("memory", this.#memory.growth) };
     return {
       ...(Object.keys(growth).length === 0 ? {} : { growth }),
-      ...optionalField("swapProblem", this.#swap?.readProblem()),
+      ...optionalField("swapProblem", this.swap?.readProblem()),
     };
   }
 
@@ -51,17 +51,17 @@ export class HostGuards {
   start(): void {
     this.#disk.start();
     this.#memory.start();
-    this.#swap?.start();
+    this.swap?.start();
   }
 
   /** Call this whenever tasks or containers may have changed. */
   update(): void {
-    this.#swap?.update();
+    this.swap?.update();
   }
 
   stop(): void {
     this.#disk.stop();
     this.#memory.stop();
-    this.#swap?.stop();
+    this.swap?.stop();
   }
 }

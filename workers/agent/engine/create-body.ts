@@ -20,6 +20,8 @@ import { adaptToEngine, type EngineTraits, omitUndefined, runtimeConfig } from "
 /** The default log limit per container: three files of 10 MB. */
 const DEFAULT_LOGGING = { Type: "json-file", Config: { "max-size": "10m", "max-file": "3" } };
 const NANOS_PER_CPU = 1e9;
+/** The parent cgroup of all stacks that sleep, which lets them have one limit together (workers/agent/swap). */
+export const STACK_SLICE = "davit_sleep.slice";
 /** The path of the DNS resolver configuration inside a container. */
 export const RESOLV_CONF = "/etc/resolv.conf";
 
@@ -57,9 +59,14 @@ export function renderCreateBody(
     // probes.
     Healthcheck: task.health.probe.kind === "image" ? healthOverrides(task) : { Test: ["NONE"] },
     ExposedPorts: Object.fromEntries(task.hostPorts.map((port) => [`${port.target}/${port.protocol}`, {}])),
-    HostConfig: { ...hostConfig(request, hostPaths), ...runtimeConfig(runtime) },
+    HostConfig: { ...hostConfig(request, hostPaths), ...runtimeConfig(runtime), ...stackParent(task, engine) },
     NetworkingConfig: container.networkMode === undefined ? networking : undefined,
   });
+}
+
+function stackParent({ stackIdleMs }: TaskAssignment, { cgroupDriver }: EngineTraits): { CgroupParent?: string } {
+  if (stackIdleMs === undefined) return {};
+  return { CgroupParent: cgroupDriver === "systemd" ? STACK_SLICE : `/${STACK_SLICE}` };
 }
 
 function hostConfig(request: ContainerRequest, hostPaths: HostPathsByTarget): Readonly<Record<string, unknown>> {

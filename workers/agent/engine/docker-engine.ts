@@ -135,6 +135,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
       apiVersion: await this.#http.version(),
       openFilesLimit: await this.#daemon.openFilesLimit(),
       hostGateway: await this.#hostGateway(request),
+      cgroupDriver: request.task.stackIdleMs === undefined ? undefined : (await this.info()).cgroupDriver,
     };
     const unsupported = describeUnsupportedOptions(request.task.container, engine.apiVersion);
     if (unsupported !== undefined) throw new EngineError("invalid", unsupported);

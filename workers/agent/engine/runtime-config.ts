@@ -10,6 +10,7 @@ export type EngineTraits = {
   readonly apiVersion?: string;
   readonly openFilesLimit?: number | undefined;
   readonly hostGateway?: string | undefined;
+  readonly cgroupDriver?: string | undefined;
 };
 
 /** Matches the address of an entry in `extraHosts` that means the host. */

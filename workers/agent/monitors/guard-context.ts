@@ -2,6 +2,7 @@
 
 import type { TaskId } from "#core/base/ids.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
+import { isProgram } from "#core/model/services/program.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { ObservedContainer, Shortage } from "../plan/base/types.ts";
@@ -20,10 +21,12 @@ export type GuardContext = {
 };
 
 /** Whether the task belongs to a stack that sleeps, and its file lets it use swap. */
-export function mayUseSwap({ stackIdleMs, container: { runtime }, resources }: TaskAssignment): boolean {
+export function mayUseSwap({ stackIdleMs, container, resources }: TaskAssignment): boolean {
+  const { runtime } = container;
   // Docker's limit for swap includes the memory.
   const hasNoRoom = resources.limits.memoryBytes > 0 && runtime.memorySwapBytes === resources.limits.memoryBytes;
-  return stackIdleMs !== undefined && !hasNoRoom;
+  // systemd runs a program outside the slice of these stacks.
+  return stackIdleMs !== undefined && !hasNoRoom && !isProgram(container);
 }
 
 /** Keeps two digits, because each changed report is a write to the coordinator's database. */

@@ -10,12 +10,12 @@ import { freezerPathOf, holdFrozen, thaw, type ThawResult, writeFreezer } from "
 import { meminfoBytes } from "../host/proc.ts";
 import { containerCounters } from "../host/usage.ts";
 import type { SleepMemory } from "../plan/stack-turns.ts";
+import { swapOut } from "../swap/swap-out.ts";
 import { observePrograms, type ProgramObserver } from "../volumes/base/program.ts";
 import type { Clients, InterfaceWatch } from "./connection-watch.ts";
 import type { Freezer, WatchListener } from "./freezer.ts";
 import type { RunningContainer } from "./sleep-groups.ts";
 import { hasTcpClients, servedUdpPorts } from "./sockets.ts";
-import { swapOut } from "./swap-out.ts";
 
 export type HostFreezerContext = {
   /** The directory that contains /proc and /sys. */

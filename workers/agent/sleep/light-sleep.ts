@@ -29,6 +29,8 @@ export type LightSleepContext = Pick<SleepInput, "readyContainerOf"> & {
   readonly log: Log;
   readonly tasks: () => Iterable<TaskAssignment>;
   readonly runs: () => SleepInput["runs"];
+  /** Runs `write` while the stacks' memory may go to swap. */
+  readonly whileSwapOpen: (write: () => Promise<boolean>) => Promise<boolean>;
   readonly reportWoken: (services: readonly ServiceId[]) => void;
   /** Called when `facts` may have changed. */
   readonly onChange: () => void;
@@ -65,7 +67,8 @@ export class LightSleep {
       probesEnded: (members) => Promise.all(members.flatMap(({ task }) => this.#probes.get(task.taskId)?.result ?? [])),
       probedUntilMs: (taskId) => this.#probes.get(taskId)?.endMs ?? -Infinity,
       swapOut: (containers, signal) => {
-        const swapped = this.#swapping.then(() => signal.aborted || context.freezer.swapOut(containers, signal));
+        const write = (): Promise<boolean> => context.freezer.swapOut(containers, signal);
+        const swapped = this.#swapping.then(() => signal.aborted || context.whileSwapOpen(write));
         this.#swapping = swapped.catch(() => undefined);
         return swapped;
       },

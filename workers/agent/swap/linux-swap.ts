@@ -25,7 +25,7 @@ export function createSwapHost(
   run: RunHostCommand,
 ): SwapHost {
   const folder = `${stateDir}/swap`;
-  const limits = new SwapLimits(`${root}/sys/fs/cgroup`, `${runtimeDir}/swap-limits`);
+  const limits = new SwapLimits(root, `${runtimeDir}/swap-limits`);
   const runScript = async (script: string, ...args: readonly string[]): Promise<void> => {
     const { exitCode, stderr } = await run(["sh", "-c", script, "davit-swap", folder, ...args], {
       timeoutMs: TIMEOUT_MS,
@@ -44,6 +44,7 @@ export function createSwapHost(
         disk: { freeBytes: free, totalBytes: total },
         // systemd writes this file when it finds that it runs in a container.
         isContainer: existsSync(`${root}/run/systemd/container`),
+        hasCgroupV2: limits.hasCgroupV2(),
         hasSwapAccounting: limits.hasAccounting(),
         hasDmCrypt,
         hasDmsetup: HOST_ENVIRONMENT.PATH.split(":").some((path) => existsSync(`${root}${path}/dmsetup`)),
@@ -52,7 +53,8 @@ export function createSwapHost(
     },
     add: (piece, bytes) => runScript(addPieceScript, piece, String(bytes)),
     remove: (piece) => runScript(removePieceScript, piece),
-    reserveFor: (containerIds) => limits.reserveFor(containerIds),
+    slice: limits,
+    reserve: () => limits.reserve(),
     endReservation: () => limits.restore(),
   };
 }

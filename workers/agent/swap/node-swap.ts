@@ -11,6 +11,7 @@ import type { MemoryReader } from "../host/task-memory.ts";
 import type { GuardContext } from "../monitors/guard-context.ts";
 import { isUp, type ObservedContainer } from "../plan/base/types.ts";
 import { planSwap, type SwapFacts, type SwapNeed, swapObstacle, type SwapStep } from "./plan-swap.ts";
+import { type StackSlice, SwapGate } from "./swap-gate.ts";
 
 export interface SwapHost {
   /** Runs no program. */
@@ -18,9 +19,10 @@ export interface SwapHost {
   add(piece: string, bytes: number): Promise<void>;
   /** Also removes what there is of an incomplete piece. */
   remove(piece: string): Promise<void>;
-  /** Forbids swap to all services and containers of the host but these. */
-  reserveFor(containerIds: ReadonlySet<string>): void;
-  /** Undoes `reserveFor`, also that of an earlier agent. */
+  readonly slice: StackSlice;
+  /** Forbids swap to everything outside the slice. */
+  reserve(): void;
+  /** Undoes `reserve`, also that of an earlier agent. */
   endReservation(): void;
 }
 
@@ -29,13 +31,14 @@ export type SwapContext = Pick<GuardContext, "clock" | "log" | "onChange"> & {
   readonly containers: () => readonly ObservedContainer[];
 };
 
-/** How soon the swap follows the stacks' growth, and a limit that Docker or systemd has reset is set again. */
+/** How soon the swap follows the stacks' growth, and a limit that systemd has reset is set again. */
 const CHECK_INTERVAL_MS = 5_000;
 /** A step that has failed is tried again after this time. */
 const RETRY_MS = 60_000;
 const FAILURE = "setting it up has failed: see `journalctl -u davit-agent` on the host";
 
 export class NodeSwap {
+  readonly gate: SwapGate;
   readonly #context: SwapContext;
   readonly #host: SwapHost;
   readonly #memory: Pick<MemoryReader, "readHost" | "readContainer">;
@@ -51,6 +54,7 @@ export class NodeSwap {
     this.#context = context;
     this.#host = host;
     this.#memory = memory;
+    this.gate = new SwapGate(context, host.slice, memory);
     this.#loop = new Loop({
       clock: context.clock,
       run: () => this.#check(),
@@ -93,6 +97,7 @@ export class NodeSwap {
   /** The swap stays, because the tasks do. */
   stop(): void {
     this.#loop.stop();
+    this.gate.stop();
   }
 
   async #check(): Promise<number | undefined> {
@@ -100,8 +105,10 @@ export class NodeSwap {
     const step = planSwap(facts, this.#readNeed());
     const mayTry = this.#context.clock.bootMs() - (this.#failedBootMs ?? -Infinity) >= RETRY_MS;
     const isOn = !facts.isContainer && facts.areas.some(({ piece }) => piece !== undefined);
-    if (isOn || (mayTry && step?.kind === "add")) this.#host.reserveFor(new Set(this.#containers.map(({ id }) => id)));
+    const hasSwap = isOn || (mayTry && step?.kind === "add");
+    if (hasSwap) this.#host.reserve();
     else this.#host.endReservation();
+    this.gate.update(hasSwap);
     if (step === undefined || !mayTry)
       return this.#isNeeded || isOn || step !== undefined ? CHECK_INTERVAL_MS : undefined;
     await this.#execute(step);

@@ -2,7 +2,7 @@
 // while it is in use, so it grows in pieces. Pure.
 
 import { type DiskSpace, lowDiskReason } from "#core/model/nodes/low-disk.ts";
-import { freeBytesOf, PIECE_PREFIX, type SwapArea } from "../host/swap-areas.ts";
+import { PIECE_PREFIX, type SwapArea } from "../host/swap-areas.ts";
 import type { HostMemory } from "../host/task-memory.ts";
 
 /** What can be known without running a program. */
@@ -12,6 +12,7 @@ export type SwapFacts = {
   readonly pieces: readonly string[];
   readonly disk: DiskSpace;
   readonly isContainer: boolean;
+  readonly hasCgroupV2: boolean;
   readonly hasSwapAccounting: boolean;
   readonly hasDmCrypt: boolean;
   readonly hasDmsetup: boolean;
@@ -40,6 +41,10 @@ const KEPT_MEMORY_FRACTION = 0.15;
 
 const OBSTACLES: readonly (readonly [applies: (facts: SwapFacts) => boolean, reason: string])[] = [
   [({ isContainer }) => isContainer, "the host is itself a container, and shares its kernel"],
+  [
+    ({ hasCgroupV2 }) => !hasCgroupV2,
+    "the host lacks cgroup v2 with memory_recursiveprot, which Debian 11, Ubuntu 22.04 and RHEL 9 have: add swap of your own",
+  ],
   [
     ({ hasSwapAccounting }) => !hasSwapAccounting,
     "the kernel does not count swap by cgroup: boot it with cgroup_enable=memory swapaccount=1",
@@ -88,7 +93,7 @@ function leavesRoom({ freeBytes, totalBytes }: DiskSpace, bytes: number): boolea
   return lowDiskReason({ freeBytes: (freeBytes - bytes) / DISK_MARGIN, totalBytes }) === undefined;
 }
 
-/** A piece goes if the rest is twice what is wanted, or if the disk is low. But its pages must have somewhere to go. */
+/** A piece goes if the rest is twice what is wanted, or if the disk is low. But its pages must fit in memory. */
 function planRemoval({ areas, disk }: SwapFacts, memory: HostMemory, wantedBytes: number): SwapStep | undefined {
   const isDiskLow = lowDiskReason(disk) !== undefined;
   const roomBytes = Math.max(0, memory.availableBytes - memory.totalBytes * KEPT_MEMORY_FRACTION);
@@ -97,9 +102,7 @@ function planRemoval({ areas, disk }: SwapFacts, memory: HostMemory, wantedBytes
   const { piece } =
     pieces.findLast((area) => {
       const others = pieces.filter((other) => other !== area);
-      // Only the tasks of stacks that sleep can move on to the other pieces.
-      const fits = area.usedBytes <= roomBytes + (wantedBytes > 0 ? freeBytesOf(others) : 0);
-      return fits && (isDiskLow || sizeOf(others) >= 2 * wantedBytes);
+      return area.usedBytes <= roomBytes && (isDiskLow || sizeOf(others) >= 2 * wantedBytes);
     }) ?? {};
   return piece === undefined ? undefined : { kind: "remove", piece };
 }

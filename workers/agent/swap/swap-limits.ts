@@ -1,48 +1,76 @@
-// Keeps the host's services and containers out of davit's swap, so that they run as on a host without swap, and a wake
-// never waits for the agent, the proxy or Docker. The limits are written to the cgroups, and to no setting that would
-// outlast a reboot. Slices get none, because the tasks that may use the swap start in them.
+// Writes the limits of cgroup v2 that davit's swap needs. They keep the host's services and containers out of it, so
+// that they run as on a host without swap, and a wake never waits for the agent, the proxy or Docker. The limits are
+// written to the cgroups, and to no setting that would outlast a reboot.
 
 import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { totalmem } from "node:os";
 import { readTextOrEmpty, tryRead } from "#disk/read-file.ts";
 import { replaceFileSync } from "#disk/replace-file.ts";
+import { STACK_SLICE } from "../engine/create-body.ts";
+import type { StackSlice } from "./swap-gate.ts";
+import { writeAndReclaim } from "./swap-out.ts";
 
-/** The cgroup of a unit of systemd, or one with a container's ID in its name. */
-const UNIT_PATTERN = /[0-9a-f]{64}|\.(service|scope)$/;
-const CONTAINER_ID_PATTERN = /[0-9a-f]{64}/;
-/** Docker's containers are at most three levels deep. */
-const MAX_DEPTH = 4;
-
-export class SwapLimits {
+export class SwapLimits implements StackSlice {
+  readonly #root: string;
   readonly #cgroups: string;
-  readonly #isV2: boolean;
+  readonly #slice: string;
   readonly #savedPath: string;
 
   /**
-   * `savedPath` is a file that a reboot deletes. Each of its lines has an earlier value and the path of that limit. A
-   * later agent reads it, and so does src/ssh/host-files/remove.sh.
+   * `root` contains /proc and /sys. `savedPath` is a file that a reboot deletes. Each of its lines has an earlier value
+   * and the path of that limit. A later agent reads it, and so does src/ssh/host-files/remove.sh.
    */
-  constructor(cgroupRoot: string, savedPath: string) {
-    this.#isV2 = existsSync(`${cgroupRoot}/cgroup.controllers`);
-    this.#cgroups = this.#isV2 ? cgroupRoot : `${cgroupRoot}/memory`;
+  constructor(root: string, savedPath: string) {
+    this.#root = root;
+    this.#cgroups = `${root}/sys/fs/cgroup`;
+    this.#slice = `${this.#cgroups}/${STACK_SLICE}`;
     this.#savedPath = savedPath;
   }
 
-  hasAccounting(): boolean {
-    return existsSync(
-      `${this.#cgroups}/${this.#isV2 ? "system.slice/memory.swap.max" : "memory.memsw.usage_in_bytes"}`,
-    );
+  /** Only with this option does a slice's `memory.min` protect the containers in it. */
+  hasCgroupV2(): boolean {
+    return / \/sys\/fs\/cgroup cgroup2 \S*memory_recursiveprot/.test(readTextOrEmpty(`${this.#root}/proc/mounts`));
   }
 
-  reserveFor(containerIds: ReadonlySet<string>): void {
-    const file = this.#isV2 ? "memory.swap.max" : "memory.swappiness";
-    this.#limitOnly(otherUnitsIn(this.#cgroups, containerIds, MAX_DEPTH).map((cgroup) => `${cgroup}/${file}`));
+  hasAccounting(): boolean {
+    return existsSync(`${this.#cgroups}/system.slice/memory.swap.max`);
+  }
+
+  reserve(): void {
+    const entries = tryRead(() => readdirSync(this.#cgroups, { withFileTypes: true })) ?? [];
+    const others = entries.filter((entry) => entry.isDirectory() && entry.name !== STACK_SLICE);
+    this.#limitOnly(others.map(({ name }) => `${this.#cgroups}/${name}/memory.swap.max`));
   }
 
   restore(): void {
     this.#limitOnly([]);
   }
 
-  /** A cgroup can disappear at any moment, so failed reads and writes of limits are ignored. */
+  read(): ReturnType<StackSlice["read"]> {
+    const stat = readTextOrEmpty(`${this.#slice}/memory.stat`);
+    const cached = stat.matchAll(/^(?:active_file|inactive_file|slab_reclaimable) (\d+)$/gm);
+    const allBytes = Number(readLimit(`${this.#slice}/memory.current`));
+    const limit = readLimit(`${this.#slice}/memory.high`);
+    return {
+      ownBytes: cached.reduce((rest, [, bytes]) => rest - Number(bytes), allBytes),
+      limitBytes: /^\d+$/.test(limit) ? Number(limit) : Infinity,
+    };
+  }
+
+  /** The kernel leaves protected memory alone when the host lacks memory. It is protected before it can be swapped. */
+  setGate(state: Parameters<StackSlice["setGate"]>[0]): void {
+    const write = (file: string, value: string): void => writeLimit(`${this.#slice}/${file}`, value);
+    if (state === "open") write("memory.min", String(totalmem()));
+    write("memory.swap.max", state === "closed" ? "0" : "max");
+    if (state !== "open") write("memory.min", "0");
+  }
+
+  async setLimit(bytes: number): Promise<void> {
+    const path = `${this.#slice}/memory.high`;
+    if (bytes === Infinity) writeLimit(path, "max");
+    else if (existsSync(path)) await writeAndReclaim(path, String(bytes));
+  }
+
   #limitOnly(paths: readonly string[]): void {
     const savedText = readTextOrEmpty(this.#savedPath);
     const saved = new Map(savedText.matchAll(/^(\w+) (.+)$/gm).map(([, value = "", path = ""]) => [path, value]));
@@ -60,15 +88,6 @@ export class SwapLimits {
   }
 }
 
-function otherUnitsIn(cgroup: string, containerIds: ReadonlySet<string>, depth: number): readonly string[] {
-  const entries = depth === 0 ? [] : (tryRead(() => readdirSync(cgroup, { withFileTypes: true })) ?? []);
-  return entries
-    .filter((entry) => entry.isDirectory() && !containerIds.has(CONTAINER_ID_PATTERN.exec(entry.name)?.[0] ?? ""))
-    .flatMap(({ name }) =>
-      UNIT_PATTERN.test(name) ? `${cgroup}/${name}` : otherUnitsIn(`${cgroup}/${name}`, containerIds, depth - 1),
-    );
-}
-
 function isOpen(limit: string): boolean {
   return limit !== "" && limit !== "0";
 }
@@ -77,6 +96,7 @@ function readLimit(path: string): string {
   return readTextOrEmpty(path).trim();
 }
 
+/** A cgroup can disappear at any moment, so a failure is ignored. */
 function writeLimit(path: string, value: string): void {
   tryRead(() => writeFileSync(path, value));
 }

@@ -47,6 +47,8 @@ function conflictsOf({ name, mode, scale, template }: ServiceSpec): readonly str
     avoidsItself && replicas > 1 && `keeps its replicas apart, but ${ONE_NODE}: remove its anti-affinity`,
     template.container.networkMode === "host" &&
       "has network_mode: host, where davit sees no connection that could wake the stack: publish its ports instead",
+    template.container.runtime.cgroupParent !== undefined &&
+      "has cgroup_parent, but the stacks that sleep share one of davit's: remove that setting",
     template.onLeaseLost === "stop" &&
       "has on_lease_lost: stop, but a frozen task cannot stop in time: remove that setting",
     scale !== undefined &&

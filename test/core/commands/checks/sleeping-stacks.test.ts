@@ -31,6 +31,7 @@ test.each<[string, Services]>([
   ["runs on every node", { web: { deploy: { mode: "global" } } }],
   ["runs on every node", { web: { deploy: { mode: "global-job" } } }],
   ["has network_mode: host", { web: { network_mode: "host" } }],
+  ["has cgroup_parent", { web: { cgroup_parent: "own.slice" } }],
   ["has on_lease_lost: stop", { web: { "x-davit": { on_lease_lost: "stop" } } }],
   ["already sleeps with its stack", { web: { expose: [80], "x-davit": { scale: { min: 0 } } } }],
   [
