@@ -57,11 +57,18 @@ describe("the request that creates a container", () => {
     ["systemd", 10_000, "davit_sleep.slice"],
     ["cgroupfs", 10_000, "/davit_sleep.slice"],
     ["systemd", 0, undefined],
-  ])("with the cgroup driver %s and a stack's idle time of %d, its parent is %s", (cgroupDriver, stackIdleMs, parent) => {
-    const task = taskAssignmentOf(1, stackIdleMs === 0 ? {} : { stackIdleMs });
-    const body = renderCreateBody({ name: "web.1", labels: {}, task, network: "davit0" }, {}, { cgroupDriver }) as Body;
-    expect(body.HostConfig["CgroupParent"]).toBe(parent);
-  });
+  ])(
+    "with the cgroup driver %s and a stack's idle time of %d, its parent is %s",
+    (cgroupDriver, stackIdleMs, parent) => {
+      const task = taskAssignmentOf(1, stackIdleMs === 0 ? {} : { stackIdleMs });
+      const body = renderCreateBody(
+        { name: "web.1", labels: {}, task, network: "davit0" },
+        {},
+        { cgroupDriver },
+      ) as Body;
+      expect(body.HostConfig["CgroupParent"]).toBe(parent);
+    },
+  );
 
   test("a container is created with the task's address, limited log size, no restart policy and, by default, no init process", () => {
     const body = bodyOf();
