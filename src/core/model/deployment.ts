@@ -10,7 +10,10 @@ import type { NetworkSpec, ServiceMode } from "./services/service-spec.ts";
 /** The deployments to which a rollback may return stay beyond this number. */
 export const DEPLOYMENT_HISTORY_LIMIT = 10;
 
-/** `replaced`: the next deployment came before this one had a result. The newest one can still succeed after a failure. */
+/**
+ * `replaced`: the next deployment came before this one had a result. It can still get one from the services that later
+ * deployments leave alone. The newest one can still succeed after a failure.
+ */
 export type DeploymentOutcome = "running" | "succeeded" | "failed" | "replaced";
 
 /** Key: `<stack>/<number>`. */

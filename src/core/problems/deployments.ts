@@ -1,7 +1,7 @@
 // Finds the stacks that a failed deployment has left between two versions of the application. Pure.
 
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
-import { deploymentsByStack, deploymentToReturnTo, servicesOfStack } from "../facts/cluster/deployments.ts";
+import { deploymentsByStack, servicesOfStack } from "../facts/cluster/deployments.ts";
 import { dataRollbackAdvice } from "../facts/cluster/update-backups.ts";
 import { awaitedResultOf } from "../facts/stacks/change-result.ts";
 import { describeMixture, openDeploymentOf } from "../facts/stacks/mixture.ts";
@@ -26,8 +26,9 @@ export function deploymentProblems(state: State, nowMs: number): readonly Cluste
         ? undefined
         : (servicesOfStack(state, stack).find(({ name }) => failedServices.includes(name)) ?? stuck);
     if (service === undefined) return [];
-    const canRollBack = (deploymentToReturnTo(history)?.number ?? Infinity) < number;
-    const needsConsent = canRollBack && (rollbackGoalOf(state, history)?.earlierChanges.length ?? 0) > 0;
+    const goal = rollbackGoalOf(state, history);
+    const canRollBack = goal !== undefined && goal.deployment.number < number;
+    const needsConsent = canRollBack && goal.earlierChanges.length > 0;
     const undo = dataRollbackAdvice(state, stack);
     return createProblem(subjectOf("service", service), {
       kind: "deployment_failed",

@@ -21,7 +21,7 @@ import type { DeployResult } from "#core/commands/stacks/deploy-stack.ts";
 import { withLifetime } from "#core/commands/stacks/previews.ts";
 import { keptReplicaDataWarnings } from "#core/commands/volumes/kept-volumes.ts";
 import { dataRollbackAdvice, newerDataWarning } from "#core/facts/cluster/update-backups.ts";
-import { specOf } from "#core/facts/services/current-version.ts";
+import { currentVersion, specOf } from "#core/facts/services/current-version.ts";
 import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
 import { rollbackWarnings } from "#core/facts/stacks/rollback-warnings.ts";
 import type { Service } from "#core/model/records.ts";
@@ -137,7 +137,7 @@ function writeHandlers(deps: ApiDependencies) {
       const { state } = deps.backend.world();
       const warnings = [
         ...(service.version === result.version ? [alreadyBackNote(result)] : []),
-        ...rollbackWarnings(before, specOf(state, result)),
+        ...rollbackWarnings(before, currentVersion(state, result).spec),
         ...editedFileWarnings(state, [result]),
         ...(undo === undefined ? [] : [newerDataWarning(undo)]),
       ];

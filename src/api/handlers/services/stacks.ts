@@ -76,8 +76,12 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       throw new DavitError("not_found", `there is no stack '${name}'`, { hint: "list the stacks: `davit stack ls`" });
     },
     "PUT /v1/stacks/{name}": deployHandler(deps, currentEtagOf),
-    "POST /v1/stacks/{name}/rollback": ({ params, query, actor, ifMatch }) =>
-      rollBack(deps, actor, params.name, { ifMatch, dryRun: query.dryRun === true, all: query.all === true }),
+    "POST /v1/stacks/{name}/rollback": async ({ params: { name }, query, actor, ifMatch }) => {
+      const dryRun = query.dryRun === true;
+      const index = dryRun ? currentEtagOf(name) : undefined;
+      const plan = await rollBack(deps, actor, name, { ifMatch, dryRun, all: query.all === true });
+      return { ...plan, ...optionalField("index", index) };
+    },
     "DELETE /v1/stacks/{name}": async ({ params: { name }, query, actor, ifMatch }) => {
       requireStackAccess(deps, actor, "stack.remove", name);
       const input = { name, volumes: query.volumes ?? false, keptVolumes: query.keepVolumes?.split(",") ?? [] };

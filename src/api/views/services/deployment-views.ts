@@ -4,8 +4,10 @@ import type { DeployedServiceView, DeploymentView } from "#contract/services/sta
 import { optionalField } from "#core/base/optional-field.ts";
 import { describeDigestChange } from "#core/commands/images/image-digests.ts";
 import { describeSpecChange } from "#core/commands/services/describe-change.ts";
-import { deploymentToReturnTo, deploymentToUndo } from "#core/facts/cluster/deployments.ts";
+import { deploymentToUndo } from "#core/facts/cluster/deployments.ts";
 import { currentHistoryOf } from "#core/facts/stacks/deployment-history.ts";
+import { isStillRunning } from "#core/facts/stacks/late-outcomes.ts";
+import { rollbackGoalOf } from "#core/facts/stacks/rollback-goal.ts";
 import type { DeployedService } from "#core/model/deployment.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 import { toIsoTime } from "../base/view-helpers.ts";
@@ -14,7 +16,8 @@ import { toIsoTime } from "../base/view-helpers.ts";
 export function deploymentViews(state: State, stack: string): readonly DeploymentView[] {
   const history = currentHistoryOf(state, stack);
   const isUndone = history.at(-1)?.returnsTo !== undefined && history.at(-1)?.outcome !== "failed";
-  const target = isUndone || deploymentToUndo(history) === undefined ? undefined : deploymentToReturnTo(history);
+  const target =
+    isUndone || deploymentToUndo(history) === undefined ? undefined : rollbackGoalOf(state, history)?.deployment;
   return history.toReversed().map((deployment) => ({
     number: deployment.number,
     createdAt: toIsoTime(deployment.createdAtMs),
@@ -23,7 +26,7 @@ export function deploymentViews(state: State, stack: string): readonly Deploymen
     ...optionalField("source", deployment.source),
     isRollback: deployment.isRollback === true,
     ...optionalField("returnsTo", deployment.returnsTo),
-    outcome: deployment.outcome,
+    outcome: isStillRunning(state, history, deployment) ? "running" : deployment.outcome,
     failedServices: deployment.failedServices ?? [],
     isRollbackTarget: deployment === target,
     services: deployment.services.map((entry) => serviceView(state, entry)),

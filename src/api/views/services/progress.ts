@@ -34,7 +34,7 @@ import { certificateName } from "#core/model/network/ingress.ts";
 import type { Service, Task, TaskStatus } from "#core/model/records.ts";
 import { isRunSkipped } from "#core/model/scale.ts";
 import type { Rollout } from "#core/model/services/rollout.ts";
-import { ALL_HEALTHY, describeCount } from "#core/model/services/routine-progress.ts";
+import { ALL_HEALTHY, describeCount, NONE_WANTED } from "#core/model/services/routine-progress.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import type { State, World } from "#core/model/world.ts";
 import { describeUnhealthy } from "#core/plan/rollout/rollout.ts";
@@ -472,7 +472,7 @@ function convergedOutcome(
     state: "converged",
     done: true,
     ok: true,
-    message: desiredTaskCount === 0 ? "no task is wanted" : ALL_HEALTHY,
+    message: desiredTaskCount === 0 ? NONE_WANTED : ALL_HEALTHY,
   };
 }
 

@@ -122,7 +122,12 @@ function goesFurtherDanger({ stack, number }: Deployment, changes: readonly stri
 
 function noGoodDeploymentError(stack: string, history: History): DavitError {
   if (history.length < 2) return nothingToRollBackError(stack, "it has had no deployment before this one");
-  return new DavitError("conflict", `cannot roll back ${stack}: none of its earlier deployments has succeeded`, {
+  const number = deploymentToReturnTo(history)?.number;
+  const reason =
+    number === undefined
+      ? "none of its earlier deployments has succeeded"
+      : `in deployment ${number}, one of its services still had a version that has never worked`;
+  return new DavitError("conflict", `cannot roll back ${stack}: ${reason}`, {
     hint: "deploy a corrected file. To return one service to a version that has worked, use `davit service rollback SERVICE`",
   });
 }
@@ -249,7 +254,7 @@ function revertService(deploy: DeployContext, service: Service, wanted: GoalServ
   if (wanted.skippedVersion !== undefined && wanted.skippedVersion !== service.version)
     deploy.warnings.push(`version ${wanted.skippedVersion} of ${service.name} is skipped, because it failed`);
   deploy.warnings.push(
-    ...rollbackWarnings(current.spec, target.spec),
+    ...rollbackWarnings(specOf(state, service), target.spec),
     ...writtenFileWarnings(state, current.spec, target.spec),
   );
   checkNothingRemoved(state, service, target.version);
@@ -340,7 +345,7 @@ export function rollbackCommandFor(state: State, service: Service): string {
   const { stack } = service;
   const group = withWaitingUpdates(state, service);
   const history = stack === undefined ? [] : currentHistoryOf(state, stack);
-  const undone = deploymentToReturnTo(history) && deploymentToUndo(history);
+  const undone = rollbackGoalOf(state, history) && deploymentToUndo(history);
   const changed = undone?.services.filter(({ isChanged }) => isChanged) ?? [];
   const isOfLastDeployment = changed.some(({ id }) => group.some((one) => one.id === id));
   if (isOfLastDeployment && (group.length > 1 || changed.length + (undone?.removed.length ?? 0) > 1))

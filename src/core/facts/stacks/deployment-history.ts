@@ -23,6 +23,7 @@ import { currentVersion } from "../services/current-version.ts";
 import { type TaskLookup, taskLookupOf } from "../services/task-lookup.ts";
 import { rollbackTarget, versionsOf } from "../services/versions.ts";
 import { changeResultOf } from "./change-result.ts";
+import { lateOutcomeOf } from "./late-outcomes.ts";
 import { originOf } from "./service-origins.ts";
 
 export type Author = Pick<Deployment, "createdAtMs" | "createdBy" | "person" | "source">;
@@ -49,7 +50,15 @@ export function currentHistoryOf(
   const history = withNewest(known, (newest) => withReturns(state, newest));
   const newest = history.at(-1);
   const complete = differsFrom(newest, services) ? withNext(state, stack, history, authorOf(state, services)) : history;
-  return withNewest(complete, (one) => withOutcome(state, one, tasksOf));
+  return withNewest(withLateOutcomes(state, complete, tasksOf), (one) => withOutcome(state, one, tasksOf));
+}
+
+function withLateOutcomes(state: State, history: History, tasksOf: TaskLookup): History {
+  const next = history.map((one) => {
+    const late = one.outcome === "replaced" ? lateOutcomeOf(state, history, one, tasksOf) : undefined;
+    return late?.outcome === "failed" || late?.outcome === "succeeded" ? { ...withReturns(state, one), ...late } : one;
+  });
+  return next.every((one, index) => one === history[index]) ? history : next;
 }
 
 /** Whether a service was added or removed, or has another version than the deployment has left it with. */

@@ -11,6 +11,7 @@ import {
   servicesOfStack,
 } from "../cluster/deployments.ts";
 import { changeResultOf } from "./change-result.ts";
+import { isStillRunning } from "./late-outcomes.ts";
 
 /**
  * Returns the deployment that has not succeeded, and was neither corrected nor rolled back. A later change of other
@@ -37,10 +38,14 @@ export function describeMixture(state: State, stack: string, failing: readonly s
   const open = openDeploymentOf(state, history);
   const upToOpen = history.filter(({ number }) => number <= (open?.number ?? 0));
   const good = (deploymentToReturnTo(upToOpen) ?? upToOpen.at(-2))?.services;
+  const awaited = upToOpen
+    .filter((one) => one !== open && isStillRunning(state, history, one))
+    .flatMap((one) => one.services.filter(({ isChanged }) => isChanged));
   const changed = (good === undefined ? [] : services).filter(
     (service) =>
       service.leaving === undefined &&
       !failing.includes(service.name) &&
+      !awaited.some(({ id }) => id === service.id) &&
       state.rollout.get(service.id)?.isBlocked !== true &&
       changeResultOf(state, service) !== "failed" &&
       !good?.some((one) => one.id === service.id && finalVersionOf(one) === service.version),

@@ -31,15 +31,24 @@ export type RollbackGoal = {
   readonly earlierChanges: readonly string[];
 };
 
-/** Returns undefined if no deployment before the last one has succeeded. */
+/** Returns undefined if no deployment before the last one has succeeded, or if that one leads to a broken version. */
 export function rollbackGoalOf(state: State, history: History): RollbackGoal | undefined {
   const deployment = deploymentToReturnTo(history);
   if (deployment === undefined) return undefined;
   const services = goalServicesOf(state, deployment);
+  if (services.some((one) => returnsToFailure(state, one, services))) return undefined;
   const touchedIds = touchedServices(state, withEarlierAttempts(state, history));
   const isUntouched = ({ id }: { readonly id: ServiceId }): boolean => !touchedIds.has(id);
   const untouched = servicesOfStack(state, deployment.stack).filter(isUntouched);
   return { deployment, services, earlierChanges: describeDifferences(untouched, services.filter(isUntouched)) };
+}
+
+/** Whether the service would get back a version that has never worked, while no leaving service stands in for it. */
+function returnsToFailure(state: State, { id, version }: GoalService, goal: readonly GoalService[]): boolean {
+  const stored = state.serviceVersion.get(versionKey(id, version));
+  const isChanged = (state.service.get(id)?.version ?? version) !== version;
+  const hasStandIn = goal.some(({ leaving }) => leaving?.awaits.some((one) => one.id === id));
+  return isChanged && stored !== undefined && wasReplacedAfterFailure(stored) && !hasStandIn;
 }
 
 /** Returns the deployment to undo, preceded by the unsuccessful ones that it only repeats. */

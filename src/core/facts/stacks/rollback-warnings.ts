@@ -9,6 +9,7 @@ import { changedVolumeWarnings } from "../volumes/changed-volumes.ts";
  */
 export const DROPPED_LABEL_PREFIX = "davit-function-dropped-";
 
+/** `current` has the present number of replicas, and `target` the one with which its version was deployed. */
 export function rollbackWarnings(current: ServiceSpec, target: ServiceSpec): readonly string[] {
   const dropped = Object.entries(current.labels)
     .filter(([label, flags]) => label.startsWith(DROPPED_LABEL_PREFIX) && target.labels[label] !== flags)
@@ -16,5 +17,13 @@ export function rollbackWarnings(current: ServiceSpec, target: ServiceSpec): rea
       ([label, flags]) =>
         `${current.name} does not get back its ${label.slice(DROPPED_LABEL_PREFIX.length)}, which the update dropped. Deploy it with ${flags} and its other flags`,
     );
-  return [...changedVolumeWarnings(current, target), ...dropped];
+  return [...changedVolumeWarnings(current, target), ...dropped, ...zeroReplicaWarnings(current, target)];
+}
+
+function zeroReplicaWarnings({ name, mode }: ServiceSpec, { mode: earlier }: ServiceSpec): readonly string[] {
+  if (mode.kind !== "replicated" || earlier.kind !== "replicated" || mode.replicas > 0 || earlier.replicas === 0)
+    return [];
+  return [
+    `${name} stays stopped, because a rollback keeps its 0 replicas. To start it, run \`davit service scale ${name}=${earlier.replicas}\``,
+  ];
 }

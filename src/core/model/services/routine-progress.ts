@@ -5,6 +5,7 @@ import { SKIPPED_PORT_WAIT_MS } from "./service-spec.ts";
 import { DEFAULT_UPDATE_POLICY } from "./update-policy.ts";
 
 export const ALL_HEALTHY = "every task is healthy";
+export const NONE_WANTED = "no task is wanted";
 
 export function describeMonitoring(monitorMs: number): string {
   return `monitoring for ${monitorMs / 1_000} s`;

@@ -43,14 +43,13 @@ export function planDeployments({ steps, view }: PlanBuilder, state: State): voi
 }
 
 function outcomeEvents(stored: History, history: History): readonly EventDraft[] {
-  const [before, newest] = [stored.at(-1), history.at(-1)];
-  if (newest === undefined || newest.id !== before?.id || newest.outcome === before.outcome) return [];
-  const { stack, number, outcome, failedServices = [] } = newest;
-  if (outcome === "running") return [];
-  const cause = failedServices.length === 0 ? "" : `, because of ${failedServices.join(", ")}`;
-  return [
-    eventOf(`stack.${outcome}`, { id: stack, name: stack }, `deployment ${number} of ${stack} has ${outcome}${cause}`),
-  ];
+  return history.flatMap(({ id, stack, number, outcome, failedServices = [] }) => {
+    const before = stored.find((one) => one.id === id);
+    if (before === undefined || outcome === before.outcome || outcome === "running") return [];
+    const cause = failedServices.length === 0 ? "" : `, because of ${failedServices.join(", ")}`;
+    const message = `deployment ${number} of ${stack} has ${outcome}${cause}`;
+    return eventOf(`stack.${outcome}`, { id: stack, name: stack }, message);
+  });
 }
 
 function planRemovals(

@@ -2,8 +2,9 @@
 // period. One record holds the rollout's state, so the rollout continues after a coordinator restart. Pure.
 
 import { isPaused, resolvedPolicyOf } from "../../facts/services/rollouts.ts";
+import { desiredReplicas } from "../../model/scale.ts";
 import type { Rollout, RolloutState, UpdateStatus } from "../../model/services/rollout.ts";
-import { ALL_HEALTHY, describeMonitoring } from "../../model/services/routine-progress.ts";
+import { ALL_HEALTHY, describeMonitoring, NONE_WANTED } from "../../model/services/routine-progress.ts";
 import { SKIPPED_PORT_WAIT_MS } from "../../model/services/service-spec.ts";
 import type { UpdatePolicy } from "../../model/services/update-policy.ts";
 import { runningMigrationReason } from "../tasks/migrations.ts";
@@ -244,11 +245,12 @@ function completeOrStartMonitoring(
     return;
   }
   const monitorMs = monitorPeriodMs(snapshot, rollout, policy);
+  const result = service.mode.kind === "replicated" && desiredReplicas(service) === 0 ? NONE_WANTED : ALL_HEALTHY;
   if (monitorMs === 0 && rollout.fronts === undefined) {
-    complete(builder, snapshot, rollout, "completed", ALL_HEALTHY);
+    complete(builder, snapshot, rollout, "completed", result);
     return;
   }
-  const monitorText = `${ALL_HEALTHY}; ${describeMonitoring(monitorMs)}`;
+  const monitorText = `${result}; ${describeMonitoring(monitorMs)}`;
   const isAnyOffline = offlineNodesWithOldTasks(builder.view, snapshot.tasks).length > 0;
   const message = isAnyOffline ? withOutdatedEdgeNodes(builder.view, snapshot.tasks, monitorText) : monitorText;
   builder.view.planAgainAt(nowMs + monitorMs);

@@ -135,3 +135,21 @@ test("a service that a rollback has brought back does not go back by itself to a
     world.deployStack([plain("web", "web:1"), { ...plain("worker", image), update: { ...UPDATE, failureAction } }]);
   expect(world.images("worker")).toEqual(["worker:1"]);
 });
+
+test("a stack is not rolled back to a deployment in which a service had never worked", () => {
+  const world = new StackModel();
+  world.broken.add("bad");
+  world.deployStack([plain("web", "bad"), plain("worker", "bad")]);
+  for (const name of ["web", "worker"]) update(world, name, "good");
+  expect(() => world.command(rollbackStack("shop", true))).toThrow("a version that has never worked");
+});
+
+test("a deployment that is followed at once by one of another service can still succeed, and a rollback leaves it", () => {
+  const world = new StackModel();
+  world.deployStack([plain("web", "web:1"), plain("worker", "worker:1")]);
+  world.command(recordDeployments(updateService({ ref: "shop_web", patch: { image: "web:2" } })), 0);
+  update(world, "worker", "worker:2");
+  expect(deploymentsOf(world.state, "shop").map(({ outcome }) => outcome)).toEqual(Array(3).fill("succeeded"));
+  world.command(rollbackStack("shop"));
+  expect([world.images("web"), world.images("worker")]).toEqual([["web:2"], ["worker:1"]]);
+});
