@@ -214,17 +214,26 @@ function backupChoiceOf({ req }: ApiContext): Pick<Actor, "backup"> {
   throw new DavitError("invalid_input", `invalid header ${BACKUP_HEADER}: it must be skip or report`);
 }
 
-type Issue = { readonly path: readonly PropertyKey[]; readonly message: string };
+type Issue = {
+  readonly path: readonly PropertyKey[];
+  readonly message: string;
+  readonly code?: string;
+  readonly origin?: string;
+  readonly maximum?: number | bigint;
+};
 
 function invalidInputError(target: string, issues: readonly Issue[]): DavitError {
   const location = { json: "body", param: "path", query: "query", header: "header" }[target] ?? target;
-  const details = issues
-    .slice(0, 50)
-    .map((issue) => ({ where: [location, ...issue.path.map(String)].join("."), message: issue.message }));
+  const details = issues.slice(0, 50).map(({ path, message, code, origin, maximum }) => ({
+    where: [location, ...path.map(String)].join("."),
+    message: code === "too_big" && origin === "string" ? `too long: the limit is ${maximum} characters` : message,
+  }));
   const [first] = details;
+  // Users type the parameters of a path as names, and never see the path.
+  const where = first?.where.replace(/^path\./, "") ?? location;
   return new DavitError(
     "invalid_input",
-    `invalid request: ${first?.where ?? location}: ${first?.message ?? "not valid"}${issues.length > 1 ? `, and ${issues.length - 1} more` : ""}`,
+    `invalid request: ${where}: ${first?.message ?? "not valid"}${issues.length > 1 ? `, and ${issues.length - 1} more` : ""}`,
     { details },
   );
 }

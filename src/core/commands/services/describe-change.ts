@@ -2,6 +2,7 @@
 // the values of environment variables are omitted, because they may be secret. Pure.
 
 import { deepEqual } from "../../base/canonical.ts";
+import { formatBytes } from "../../base/format-bytes.ts";
 import { withBrackets } from "../../base/ip-address.ts";
 import { formatRoundedDuration } from "../../facts/services/rollouts.ts";
 import { FILES_FOLDER, PREVIOUS_FILES_FOLDER } from "../../model/functions/function-files.ts";
@@ -146,7 +147,7 @@ function differences(path: string, before: unknown, after: unknown): readonly st
   const description = describer?.describe(before, after) ?? "";
   if (description !== "") return [description];
   if (!isObject(before) || !isObject(after))
-    return [`${displayPath(path)} ${formatValue(before)} → ${formatValue(after)}`];
+    return [`${displayPath(path)} ${formatSetting(path, before)} → ${formatSetting(path, after)}`];
   const fields = [...new Set([...Object.keys(before), ...Object.keys(after)])].sort(importantFirst);
   return fields.flatMap((field) => differences(path === "" ? field : `${path}.${field}`, before[field], after[field]));
 }
@@ -161,8 +162,19 @@ function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
+/** Spells the path as a Compose file does. The unit moves to the value. */
 function displayPath(path: string): string {
-  return path.replace(/^template\.(container\.)?|^reach\./, "");
+  return path
+    .replace(/^template\.(container\.)?|^reach\./, "")
+    .replace(/^(update|rollback)\./, "$1_config.")
+    .replace(/(Ms|Bytes)$/, "")
+    .replace(/(?<=[a-z])[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+}
+
+function formatSetting(path: string, value: unknown): string {
+  if (typeof value !== "number") return formatValue(value);
+  if (path.endsWith("Bytes")) return formatBytes(value);
+  return path.endsWith("Ms") ? `${value / 1_000} s` : formatValue(value);
 }
 
 function formatValue(value: unknown): string {

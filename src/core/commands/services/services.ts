@@ -485,6 +485,11 @@ function applyPatch(spec: ServiceSpec, patch: ServicePatch): ServiceSpec {
         hint: "change its source file, and run `davit function deploy FILE` or `davit deploy` again",
       },
     );
+  const [badName] = Object.entries(patch.env ?? {}).find(([name, value]) => name.includes("=") && value !== null) ?? [];
+  if (badName !== undefined)
+    throw new DavitError("invalid_input", `cannot update ${spec.name}: the variable name '${badName}' has a '='`, {
+      hint: "give the name and the value separately",
+    });
   const patchedContainer = {
     ...container,
     ...(patch.image === undefined ? {} : { image: patch.image }),

@@ -148,7 +148,9 @@ describe("the order", () => {
 
   test("writing the order is a change, but a service of an earlier release is unchanged until its next one", async () => {
     const { model, deploy } = await deployed(ROUTE);
-    expect(await deploy("v1", updateConfig({ order: "stop-first" }))).toContain("update.order automatic → stop-first");
+    expect(await deploy("v1", updateConfig({ order: "stop-first" }))).toContain(
+      "update_config.order automatic → stop-first",
+    );
     for (const [
       id,
       {
