@@ -5,7 +5,7 @@ import { createHash } from "node:crypto";
 import { type LoadResult, loadStack } from "#compose/load.ts";
 import type { ReadFile } from "#compose/tree/disk.ts";
 import { parseEnvFile } from "#compose/tree/env-file.ts";
-import { get, type Problem, nonNull } from "#compose/tree/node.ts";
+import { type ComposeNode, get, type Problem, nonNull } from "#compose/tree/node.ts";
 import { MAX_FILE_BYTES } from "#compose/tree/parse.ts";
 import { DavitError } from "#core/base/errors.ts";
 import type { NextRunTime } from "#core/model/services/job.ts";
@@ -38,13 +38,20 @@ export function loadUpload({ name, compose, variables, files }: ComposeUpload, n
     keepsFile: true,
     ...(name === "" ? {} : { name }),
   });
-  const isNamed =
-    name !== "" || Boolean(values["COMPOSE_PROJECT_NAME"]) || nonNull(get(loadResult.merged, "name")) !== undefined;
+  const nameInFile = nonNull(get(loadResult.merged, "name"));
+  const isNamed = name !== "" || Boolean(values["COMPOSE_PROJECT_NAME"]) || nameInFile !== undefined;
   if (loadResult.stack !== undefined && !isNamed)
     throw new DavitError("invalid_input", "the stack has no name", {
       hint: "fill in 'Stack name', or add a 'name' key to the file",
     });
-  return { ...loadResult, warnings: [...warnings.map(toVariablesProblem), ...loadResult.warnings] };
+  const allWarnings = [...otherNameWarnings(name, nameInFile), ...warnings.map(toVariablesProblem)];
+  return { ...loadResult, warnings: [...allWarnings, ...loadResult.warnings] };
+}
+
+function otherNameWarnings(name: string, inFile: ComposeNode | undefined): readonly Problem[] {
+  if (name === "" || inFile?.kind !== "scalar" || inFile.text === name) return [];
+  const message = `the file is for the stack ${inFile.text}, but it would be deployed as ${name}. To use the file's name, empty 'Stack name'`;
+  return [{ at: inFile.at, path: "name", message }];
 }
 
 /**

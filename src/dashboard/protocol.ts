@@ -25,10 +25,12 @@ export const REQUEST_ROUTES = [
   "POST /v1/rollouts/{ref}/resume",
   "POST /v1/rollouts/{ref}/promote",
   "POST /v1/rollouts/{ref}/abort",
+  "GET /v1/nodes/{ref}/dangers",
   "PATCH /v1/nodes/{ref}",
   "POST /v1/nodes/{ref}/confirm-dead",
   "GET /v1/jobs/{ref}",
   "POST /v1/jobs/{ref}/run",
+  "POST /v1/jobs/{ref}/cancel",
   "POST /v1/jobs/{ref}/suspend",
   "POST /v1/jobs/{ref}/resume",
   "POST /v1/certificates/{name}/renew",
@@ -93,7 +95,7 @@ type TerminalSize = { readonly cols: number; readonly rows: number };
 /**
  * A call that the page opens: a single API request ("ask"), an event stream ("follow"), a deploy or a shell. A
  * `lossless` stream waits for a slow page; other streams drop their oldest items. `consent` has the IDs of the dangers
- * to which the user has agreed.
+ * to which the user has agreed, and `ifMatch` the index of the record that the user has seen.
  */
 export type Call =
   | {
@@ -101,6 +103,7 @@ export type Call =
       readonly route: RequestRoute;
       readonly input: unknown;
       readonly consent?: readonly string[];
+      readonly ifMatch?: number | undefined;
     }
   | { readonly kind: "follow"; readonly route: StreamRoute; readonly input: unknown; readonly lossless?: boolean }
   | { readonly kind: "deploy"; readonly upload: ComposeUpload; readonly consent?: readonly string[] }

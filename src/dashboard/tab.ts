@@ -3,6 +3,7 @@
 
 import type { ExecStream } from "#client/exec.ts";
 import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { Outbox } from "./outbox.ts";
 import { REQUEST_ROUTES, type Call, STREAM_ROUTES, type PageMessage, type ServerMessage } from "./protocol.ts";
 import type { Upstream } from "./upstream.ts";
@@ -79,7 +80,10 @@ export class Tab {
       return await (await import("./deploy.ts")).deployUpload(this.#upstream, call.upload, call.consent);
     if (call.kind === "shell") return await this.#runShell(call, openCall);
     if (call.kind === "ask" && REQUEST_ROUTES.includes(call.route))
-      return await client(call.route, call.input as never, { consent: call.consent ?? [] });
+      return await client(call.route, call.input as never, {
+        consent: call.consent ?? [],
+        ...optionalField("ifMatch", call.ifMatch),
+      });
     if (call.kind !== "follow" || !STREAM_ROUTES.includes(call.route))
       throw new DavitError("forbidden", `the dashboard does not forward ${call.route}`, {
         hint: "use the command line",

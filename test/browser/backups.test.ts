@@ -58,6 +58,7 @@ test("a volume that only the cluster's backup has is backed up and tested withou
   const shop = await openBackedUp();
   const { page, main, client, backend } = shop;
   await navigate(page, "volumes/wiki_pages");
+  await expectText(page.getByRole("row"), /complete.*4\.0 KiB/);
   await submitDialog(main, "Back up now");
   expect((await client("GET /v1/cluster-backup")).run).toBeDefined();
   await submitDialog(main, "Test the last backup");

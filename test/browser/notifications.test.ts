@@ -37,6 +37,14 @@ test("an admin can add a webhook, copy its key, test it, read the message and re
 
   await submitDialog(main, "Remove");
   await expectText(main, "There are no channels");
+  await main.getByRole("button", { name: "Add channel" }).click();
+  await dialog.getByLabel("Kind").selectOption("webhook");
+  await dialog.getByLabel("Address").fill(receiver.url);
+  await page.keyboard.press("Enter");
+  await expectText(main.getByLabel("Signing key"), "whsec_");
+  await submitDialog(main, "Remove");
+  await expectText(main, "There are no channels");
+  expect(await page.content()).not.toContain("whsec_");
   expect(await client("GET /v1/notification-channels")).toEqual([]);
 });
 

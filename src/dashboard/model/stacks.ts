@@ -69,7 +69,13 @@ export function stackStatus(cluster: Cluster, services: readonly ServiceView[]):
   if (isOk && hasProblem) return ["warn", "has a problem"];
   // Its migrations have finished, and other services may be stopped.
   if (tone === "quiet" && services.some(({ stackAsleep }) => stackAsleep)) return ["quiet", "asleep"];
+  const stoppedCount = services.filter((one) => !cluster.jobs.has(one.id) && isStopped(one)).length;
+  if (tone === "good" && stoppedCount > 0) return ["quiet", `stopped: ${stoppedCount} of ${statuses.length} services`];
   const count = statuses.filter((status) => status[1] === label).length;
   const appliesToAll = isOk || count === statuses.length;
   return [tone, appliesToAll ? label : `${label}: ${count} of ${statuses.length} services`];
+}
+
+function isStopped({ stopped, mode, asleep }: ServiceView): boolean {
+  return stopped === true || (mode.kind === "replicated" && mode.replicas === 0 && asleep !== true);
 }

@@ -4,7 +4,7 @@ import { type FunctionComponent, render, type VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { displayName } from "../model/stacks.ts";
 import { actorName, FailureNotice, href, lazy, NotFound, type PageProps, titleOf } from "./components/components.tsx";
-import { Dialogs, toastStore } from "./components/dialog.tsx";
+import { closeDialogs, Dialogs, toastStore } from "./components/dialog.tsx";
 import {
   clusterStore,
   isAdmin,
@@ -188,6 +188,7 @@ function handleHashChange(): void {
   if ([LOGIN_PREFIX, INVITATION_PREFIX].some((prefix) => location.hash.startsWith(prefix))) return location.reload();
   const [previousPath, path] = [pathStore.value, currentPath()];
   pathStore.set(path);
+  closeDialogs();
   if (previousPath[0] === path[0] && previousPath[1] === path[1]) return;
   // reset focus and scroll position as a page load would, but skip the menu
   document.querySelector("main")?.focus();

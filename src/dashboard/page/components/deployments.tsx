@@ -7,12 +7,10 @@ import { shortImage } from "#client/units.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { DeployedServiceView, DeploymentView } from "#contract/services/stacks.ts";
 import { isServerlessFunction } from "#core/model/functions/function.ts";
-import { clusterStore, mayChange, useQuery } from "../data/live.ts";
+import { mayChange, useQuery } from "../data/live.ts";
 import { callApi } from "../data/socket.ts";
-import { useStore } from "../data/store.ts";
 import { actorName, Badge, href, LoadingOrFailure, DateTime, titleOf, type WithChildren } from "./components.tsx";
-import { type DialogAction, DialogActionButton } from "./dialog.tsx";
-import { servicesKey } from "./routes.tsx";
+import { type DialogAction, DialogActionButton, type Plan } from "./dialog.tsx";
 import { Table } from "./table.tsx";
 
 const OUTCOME_TONES = { running: "busy", succeeded: "good", failed: "bad", replaced: "quiet" } as const;
@@ -96,29 +94,24 @@ function rollBackStackAction(name: string): DialogAction {
     buttonLabel: "Roll back",
     subject: name,
     effectText:
-      "The stack returns to its last good deployment. The data stays as it is. Correct your Compose file too, or its next deployment applies the change again.",
-    fields: <RollbackPlan name={name} />,
-    run: () => callApi("POST /v1/stacks/{name}/rollback", { name }),
+      "Data and numbers of replicas stay as they are. Correct your Compose file too, or its next deployment applies the change again.",
+    loadPlan: () => loadRollbackPlan(name),
+    run: (_field, { index }) => callApi("POST /v1/stacks/{name}/rollback", { name }, index),
   };
 }
 
-/** Shows the plan of a dry run, and updates it if somebody changes a service meanwhile. */
-function RollbackPlan({ name }: { readonly name: string }): VNode {
-  const cluster = useStore(clusterStore);
-  const refreshKey = cluster && servicesKey(cluster);
-  const { value, failure } = useQuery("POST /v1/stacks/{name}/rollback", { name, dryRun: true }, refreshKey);
-  if (value === undefined) return <LoadingOrFailure failure={failure} description="the plan" />;
-  return (
+async function loadRollbackPlan(name: string): Promise<Plan> {
+  const { returnsTo, steps, ...plan } = await callApi("POST /v1/stacks/{name}/rollback", { name, dryRun: true });
+  const changes = steps.map(({ subject, description }) => [subject.name, description]);
+  const content = (
     <>
-      {value.returnsTo && <p>It returns to deployment {value.returnsTo.number}.</p>}
-      {value.steps.map(({ subject, description }) => (
+      {returnsTo && <p>The stack returns to deployment {returnsTo.number}.</p>}
+      {changes.map(([subject, description]) => (
         <p>
-          <b>{subject.name}</b>: {description}
+          <b>{subject}</b>: {description}
         </p>
-      ))}
-      {value.warnings.map((warning) => (
-        <p class="notice warn">{warning}</p>
       ))}
     </>
   );
+  return { ...plan, content, terms: [returnsTo?.number, changes, plan.warnings] };
 }

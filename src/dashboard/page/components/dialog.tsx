@@ -1,14 +1,41 @@
-// Renders the confirmation dialog for changes. It describes the effect, and shows the error if the change is refused.
-// The dialog is mounted at page level, so it stays open when the component that opened it unmounts.
+// Renders the confirmation dialog for changes. It shows the plan, and refuses the change if the plan is another one by
+// then. The dialog is mounted at page level, so it stays open when the component that opened it unmounts.
 
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { deepEqual } from "#core/base/canonical.ts";
+import type { Danger } from "#core/base/errors.ts";
 import type { Failure } from "../../protocol.ts";
+import { useAsyncValue } from "../data/live.ts";
+import { consentStore } from "../data/socket.ts";
 import { Store, useStore } from "../data/store.ts";
-import { FailureNotice, titleOf } from "./components.tsx";
-import { ConsentDialog } from "./dangers.tsx";
+import { FailureNotice, LoadingOrFailure, titleOf } from "./components.tsx";
+import { ConsentDialog, DangerList } from "./dangers.tsx";
+import { RemedyText } from "./remedy.tsx";
 
 const TOAST_MS = 5_000;
+
+const PLAN_CHANGED: Failure = {
+  code: "conflict",
+  message: "nothing was changed, because the plan has changed since it was shown",
+  hint: "read the new plan, and confirm again",
+};
+const SUBJECT_CHANGED: Failure = {
+  code: "conflict",
+  message: "nothing was changed, because somebody else has made a change since this dialog was opened",
+  hint: "close the dialog, and open it again",
+};
+
+/** What the coordinator says that an action would do now. */
+export type Plan = {
+  readonly content: ComponentChildren;
+  /** What the user agrees to, as plain data. The change is refused if it differs at the confirmation. */
+  readonly terms: unknown;
+  readonly warnings?: readonly string[];
+  readonly dangers?: readonly Danger[] | undefined;
+  /** For If-Match, which covers the time between the last reading of the plan and the change. */
+  readonly index?: number | undefined;
+};
 
 export type DialogAction = {
   /** The label of the button that opens the dialog. It also labels the confirm button, unless `confirmLabel` is set. */
@@ -17,13 +44,17 @@ export type DialogAction = {
   /** The name of the service, node or other object that the action changes. Absent if the action creates it. */
   readonly subject?: string;
   readonly effectText: string;
+  readonly loadPlan?: () => Promise<Plan>;
   readonly fields?: ComponentChildren;
   /** Set if the change replaces or deletes data. The confirm button is then red. */
   readonly isDestructive?: boolean;
   /** Shown when `run` has succeeded. The default says only that the change was accepted. */
   readonly successMessage?: string;
-  /** Performs the change. `field` returns the value of a form field by name. */
-  readonly run: (field: (name: string) => string, form: FormData) => Promise<unknown>;
+  /** Performs the change. `field` returns the value of a form field by name. `index` is that of the plan. */
+  readonly run: (
+    field: (name: string) => string,
+    more: { form: FormData; index: number | undefined },
+  ) => Promise<unknown>;
 };
 
 const openActionStore = new Store<DialogAction | undefined>(undefined);
@@ -41,6 +72,12 @@ export function DialogActionButton({
       {action.buttonLabel}
     </button>
   );
+}
+
+export function closeDialogs(): void {
+  consentStore.value?.answer(false);
+  consentStore.set(undefined);
+  openActionStore.set(undefined);
 }
 
 export function Dialogs(): VNode {
@@ -85,6 +122,7 @@ function Dialog({ action }: { readonly action: DialogAction }): VNode {
     confirmLabel = buttonLabel,
     subject,
     effectText,
+    loadPlan,
     fields,
     isDestructive,
     successMessage,
@@ -93,8 +131,22 @@ function Dialog({ action }: { readonly action: DialogAction }): VNode {
   const dialog = useRef<HTMLDialogElement>(null);
   const { isBusy, failure, submit } = useSubmission();
   useLayoutEffect(() => dialog.current?.showModal(), []);
+  const [planCount, setPlanCount] = useState(1);
+  const { value: plan, failure: refusal, isReloading } = useAsyncValue(async () => await loadPlan?.(), [planCount]);
+  // A dialog with fields is about what the user types, so Enter works before its plan has come.
+  const awaitsPlan = loadPlan !== undefined && fields === undefined && (plan === undefined || isReloading === true);
+  const runAsPlanned = async (form: FormData): Promise<void> => {
+    const current = await loadPlan?.();
+    if (plan !== undefined && !deepEqual(plan.terms, current?.terms)) {
+      setPlanCount(planCount + 1);
+      throw PLAN_CHANGED;
+    }
+    await run((name) => (form.get(name) as string | null) ?? "", { form, index: current?.index }).catch(
+      (error: Failure) => Promise.reject(error.code === "out_of_sequence" ? SUBJECT_CHANGED : error),
+    );
+  };
   const runAction = async (form: FormData): Promise<void> => {
-    await run((name) => (form.get(name) as string | null) ?? "", form).catch((error: Failure) => {
+    await runAsPlanned(form).catch((error: Failure) => {
       // the user closed the dialog while waiting, so show the error as a toast
       if (dialog.current === null) toastStore.set(error.message);
       throw error;
@@ -116,17 +168,32 @@ function Dialog({ action }: { readonly action: DialogAction }): VNode {
       >
         <h2 id="change">{subject === undefined ? buttonLabel : `${buttonLabel}: ${titleOf("services", subject)}`}</h2>
         <p>{effectText}</p>
+        {loadPlan && (plan ? <PlanText plan={plan} /> : <LoadingOrFailure failure={refusal} description="the plan" />)}
         {fields}
         <FailureNotice failure={failure} />
         <div class="row end">
           <button type="button" onClick={() => dialog.current?.close()}>
             {isBusy ? "Close" : "Cancel"}
           </button>
-          <button class={isDestructive ? "main bad" : "main"}>
+          <button class={isDestructive ? "main bad" : "main"} disabled={awaitsPlan}>
             {isBusy ? "Waiting for the coordinator…" : confirmLabel}
           </button>
         </div>
       </form>
     </dialog>
+  );
+}
+
+function PlanText({ plan: { content, warnings = [], dangers } }: { readonly plan: Plan }): VNode {
+  return (
+    <>
+      {content}
+      {warnings.map((warning) => (
+        <p class="notice warn">
+          <RemedyText remedy={warning} />
+        </p>
+      ))}
+      <DangerList dangers={dangers} />
+    </>
   );
 }

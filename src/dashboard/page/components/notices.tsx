@@ -11,7 +11,7 @@ import { callApi } from "../data/socket.ts";
 import { Bar, href, Link, useShowMore, RelativeTime } from "./components.tsx";
 import { DialogActionButton } from "./dialog.tsx";
 import { RemedyText } from "./remedy.tsx";
-import { changeCommand, changeEnvironment, changeImage, undoUpdate } from "./service-changes.tsx";
+import { changeCommand, changeEnvironment, changeImage, loadServicePlan, undoUpdate } from "./service-changes.tsx";
 import { TaskLinks } from "./task-links.tsx";
 
 const INITIAL_NOTICE_COUNT = 8;
@@ -54,14 +54,17 @@ const BACKUP_KINDS: readonly ClusterProblem["kind"][] = [
   "data_without_backup",
 ];
 
-/** Shows all notices, or only those for the given page and name. */
+/** Shows all notices, or only those for the given page and name. A drained node has those of services without a node. */
 export function Notices({ cluster, page, name }: NoticesProps): VNode {
   const matches = (noticePage: string, noticeName: string): boolean =>
     (page ?? noticePage) === noticePage && (name ?? noticeName) === noticeName;
+  const isDrained =
+    page === "nodes" && [...cluster.nodes.values()].some((node) => node.name === name && node.availability === "drain");
   const problems = problemsOf(cluster).filter(
-    ({ kind, subject }) =>
-      matches(`${subject.kind}s`, subject.name) ||
-      (page === "volumes" && name === undefined && BACKUP_KINDS.includes(kind)),
+    (problem) =>
+      matches(`${problem.subject.kind}s`, problem.subject.name) ||
+      (page === "volumes" && name === undefined && BACKUP_KINDS.includes(problem.kind)) ||
+      (isDrained && "cause" in problem && problem.cause === "placement"),
   );
   const rollouts = [...cluster.rollouts.values()].filter(
     (item) => item.isUnderWay && matches("services", item.service),
@@ -134,7 +137,7 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
 
 /** Returns the address of the logs for a problem whose task has ended. */
 function endedTaskLogsHref(problem: ClusterProblem): string | undefined {
-  if (problem.kind === "job_failed") return href("jobs", problem.subject.name);
+  if (problem.kind === "job_failed") return href("jobs", problem.subject.name, String(problem.run));
   return problem.kind === "service_rolled_back" && problem.taskId ? href("tasks", problem.taskId, "logs") : undefined;
 }
 
@@ -219,13 +222,19 @@ function RolloutButtons({ rollout }: { readonly rollout: RolloutView }): VNode {
   const button = (action: "pause" | "resume" | "promote" | "abort", buttonLabel: string, effectText: string): VNode => (
     <DialogActionButton
       isPrimary={action === "promote"}
-      action={{ buttonLabel, subject, effectText, run: () => callApi(`POST /v1/rollouts/{ref}/${action}`, { ref }) }}
+      action={{
+        buttonLabel,
+        subject,
+        effectText,
+        loadPlan: () => loadServicePlan(ref),
+        run: (_field, { index }) => callApi(`POST /v1/rollouts/{ref}/${action}`, { ref }, index),
+      }}
     />
   );
   return (
     <div class="row">
       {(rollout.waitsForPromotion || rollout.promotesAt !== undefined) &&
-        button("promote", "Promote", `Version ${toVersion} takes over from the old tasks.`)}
+        button("promote", "Promote", "The current version takes over from the old tasks.")}
       {state === "switched" &&
         button("promote", "Promote", "The old tasks stop now. A rollback then has to start new ones.")}
       {isPaused(rollout)

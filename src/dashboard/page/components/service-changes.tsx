@@ -5,13 +5,33 @@ import type { ServiceDetailView, ServiceView } from "#contract/services/services
 import { isServerlessFunction } from "#core/model/functions/function.ts";
 import { clusterStore, useQuery } from "../data/live.ts";
 import { callApi } from "../data/socket.ts";
-import { LoadingOrFailure } from "./components.tsx";
-import type { DialogAction } from "./dialog.tsx";
+import { describeImage, LoadingOrFailure } from "./components.tsx";
+import type { DialogAction, Plan } from "./dialog.tsx";
 import { VersionDiff } from "./lazy-components.ts";
 import { changedKeyValues, KeyValueFields } from "./pair-fields.tsx";
 
 const COMPOSE_FILE_REMINDER = "Change your Compose file too, or its next deployment undoes this.";
 const NEW_VERSION_EFFECT = `davit makes a new version and replaces the tasks. ${COMPOSE_FILE_REMINDER}`;
+
+/** A change of one service has no dry run, so its plan is the version from which it starts. */
+export async function loadServicePlan(
+  ref: string,
+  render: (detail: ServiceDetailView) => VNode = renderVersion,
+): Promise<Plan> {
+  const detail = await callApi("GET /v1/services/{ref}", { ref });
+  const { name, version, mode, index } = detail;
+  const hasNoReplicas = mode.kind === "replicated" && mode.replicas === 0;
+  const warnings = hasNoReplicas ? [`${name} has 0 replicas, so it stays stopped until you scale it.`] : [];
+  return { content: render(detail), warnings, index, terms: [version, warnings] };
+}
+
+function renderVersion({ version, image }: ServiceDetailView): VNode {
+  return (
+    <p class="dim">
+      Its current version is {version} ({describeImage(image)}).
+    </p>
+  );
+}
 
 /**
  * Returns the action that changes the image, or undefined for a serverless function, which has no image or command of
@@ -24,16 +44,17 @@ export function changeImage({ id: ref, name, image }: ServiceView): DialogAction
     confirmLabel: "Update",
     subject: name,
     effectText: NEW_VERSION_EFFECT,
+    loadPlan: () => loadServicePlan(ref),
     fields: (
       <label>
         Image
         <input name="image" defaultValue={image} required spellcheck={false} />
       </label>
     ),
-    run: async (readField) => {
+    run: async (readField, { index }) => {
       const body = { image: readField("image").trim() };
       if (body.image === image) throw new Error("the service has this image already: change its name or tag");
-      await callApi("POST /v1/services/{ref}/update", { ref, body });
+      await callApi("POST /v1/services/{ref}/update", { ref, body }, index);
     },
   };
 }
@@ -44,13 +65,15 @@ export function changeEnvironment({ id: ref, name }: ServiceView): DialogAction 
     confirmLabel: "Update",
     subject: name,
     effectText: NEW_VERSION_EFFECT,
+    loadPlan: () => loadServicePlan(ref),
     fields: (
       <ServiceDetailLoader
         id={ref}
         renderDetail={({ spec }) => <KeyValueFields values={spec.template.container.env} />}
       />
     ),
-    run: (readField) => callApi("POST /v1/services/{ref}/update", { ref, body: { env: changedKeyValues(readField) } }),
+    run: (readField, { index }) =>
+      callApi("POST /v1/services/{ref}/update", { ref, body: { env: changedKeyValues(readField) } }, index),
   };
 }
 
@@ -72,9 +95,10 @@ export function changeCommand({ id: ref, name, image }: ServiceView): DialogActi
     confirmLabel: "Update",
     subject: name,
     effectText: NEW_VERSION_EFFECT,
+    loadPlan: () => loadServicePlan(ref),
     fields: <ServiceDetailLoader id={ref} renderDetail={renderDetail} />,
-    run: (readField) =>
-      callApi("POST /v1/services/{ref}/update", { ref, body: { command: parseCommand(readField("command")) } }),
+    run: (readField, { index }) =>
+      callApi("POST /v1/services/{ref}/update", { ref, body: { command: parseCommand(readField("command")) } }, index),
   };
 }
 
@@ -92,14 +116,15 @@ export function scale({ id: ref, name }: ServiceView, replicas: number): DialogA
     buttonLabel: "Scale",
     subject: name,
     effectText: `davit starts or stops tasks; 0 stops the service. ${COMPOSE_FILE_REMINDER}`,
+    loadPlan: () => loadServicePlan(ref),
     fields: (
       <label>
         Replicas
         <input name="replicas" type="number" min={0} defaultValue={String(replicas)} required />
       </label>
     ),
-    run: (readField) =>
-      callApi("POST /v1/services/{ref}/scale", { ref, body: { replicas: Number(readField("replicas")) } }),
+    run: (readField, { index }) =>
+      callApi("POST /v1/services/{ref}/scale", { ref, body: { replicas: Number(readField("replicas")) } }, index),
   };
 }
 
@@ -109,14 +134,18 @@ export function restart({ id: ref, name }: ServiceView): DialogAction {
     buttonLabel: "Restart",
     subject: name,
     effectText,
-    run: () => callApi("POST /v1/services/{ref}/restart", { ref }),
+    loadPlan: () => loadServicePlan(ref),
+    run: (_field, { index }) => callApi("POST /v1/services/{ref}/restart", { ref }, index),
   };
 }
 
 export function rollBack({ id: ref, name, version }: ServiceView, to: number): DialogAction {
   const renderDetail = (detail: ServiceDetailView): VNode => (
     <>
-      <VersionDiff detail={detail} fromVersion={version} toVersion={to} />
+      <p>
+        It goes from version {detail.version} to version {to}.
+      </p>
+      <VersionDiff detail={detail} fromVersion={detail.version} toVersion={to} />
       {detail.versions.some((entry) => entry.version === to && !entry.stable) && (
         <p class="notice warn">Version {to} has never run without a failure for its whole monitor period.</p>
       )}
@@ -125,9 +154,9 @@ export function rollBack({ id: ref, name, version }: ServiceView, to: number): D
   return {
     buttonLabel: to < version ? "Roll back" : "Switch to it",
     subject: name,
-    effectText: `The service goes from version ${version} to version ${to}.`,
-    fields: <ServiceDetailLoader id={ref} renderDetail={renderDetail} />,
-    run: () => callApi("POST /v1/services/{ref}/rollback", { ref, body: { to } }),
+    effectText: "The service's data and its number of replicas stay as they are.",
+    loadPlan: () => loadServicePlan(ref, renderDetail),
+    run: (_field, { index }) => callApi("POST /v1/services/{ref}/rollback", { ref, body: { to } }, index),
   };
 }
 

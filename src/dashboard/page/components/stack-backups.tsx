@@ -9,8 +9,7 @@ import { formatBytes } from "#core/base/format-bytes.ts";
 import { useLastEvent, useQuery } from "../data/live.ts";
 import { callApi } from "../data/socket.ts";
 import { DateTime, LoadingOrFailure } from "./components.tsx";
-import { DangerList } from "./dangers.tsx";
-import { type DialogAction, DialogActionButton } from "./dialog.tsx";
+import { type DialogAction, DialogActionButton, type Plan } from "./dialog.tsx";
 import { RemedyText } from "./remedy.tsx";
 import { Table } from "./table.tsx";
 
@@ -90,32 +89,26 @@ function restoreAction(name: string, { id: snapshot }: StackSnapshotView): Dialo
     subject: name,
     effectText:
       "The backup is restored beside the running stack, which then stops briefly. Writes since the backup leave the application, and are kept as old data. The code stays as it is.",
-    fields: <RestorePlan name={name} snapshot={snapshot} />,
+    loadPlan: () => loadRestorePlan(name, snapshot),
     isDestructive: true,
     successMessage: `The restore of ${name} has begun`,
     run: () => callApi("POST /v1/stacks/{name}/restore", { name, body: { snapshot } }),
   };
 }
 
-function RestorePlan({ name, snapshot }: { readonly name: string; readonly snapshot: string }): VNode {
-  const { value, failure } = useQuery("POST /v1/stacks/{name}/restore", { name, body: { snapshot }, dryRun: true });
-  if (value === undefined) return <LoadingOrFailure failure={failure} description="the plan" />;
-  const { rollback, notes, warnings, dangers } = value;
-  return (
+async function loadRestorePlan(name: string, snapshot: string): Promise<Plan> {
+  const request = { name, body: { snapshot }, dryRun: true };
+  const { rollback, notes, warnings, dangers } = await callApi("POST /v1/stacks/{name}/restore", request);
+  const replaced = rollback.items.map((item) => item.name).join(", ");
+  const content = (
     <>
       <p>
-        The backup from <DateTime at={rollback.backupAt} /> replaces{" "}
-        {rollback.items.map((item) => item.name).join(", ")}.
+        The backup from <DateTime at={rollback.backupAt} /> replaces {replaced}.
       </p>
       {notes.map((note) => (
         <p>{note}</p>
       ))}
-      {warnings.map((warning) => (
-        <p class="notice warn">
-          <RemedyText remedy={warning} />
-        </p>
-      ))}
-      <DangerList dangers={dangers} />
     </>
   );
+  return { content, warnings, dangers, terms: [replaced, notes, warnings] };
 }

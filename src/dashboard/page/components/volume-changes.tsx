@@ -145,7 +145,7 @@ export function promoteAction(cluster: Cluster, volume: VolumeView): DialogActio
         <ConstraintWarnings volume={volume} node={copy.node} />
       </>
     ),
-    run: () => callApi("POST /v1/volumes/{ref}/promote", { ref }),
+    run: () => callApi("POST /v1/volumes/{ref}/promote", { ref }, volume.index),
   };
 }
 
@@ -196,7 +196,7 @@ export function restoreAction(
     ),
     run: (field) => {
       const body = { snapshot: id, ...(needsNode && { node: field("node") }) };
-      return startOperation(ref, callApi("POST /v1/volumes/{ref}/restore", { ref, body }));
+      return startOperation(ref, callApi("POST /v1/volumes/{ref}/restore", { ref, body }, volume.index));
     },
   };
 }

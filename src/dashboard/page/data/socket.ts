@@ -138,8 +138,12 @@ export async function callWithConsent(
   }
 }
 
-export function callApi<R extends RequestRoute>(route: R, input: RouteInput<R>): Promise<ResponseOf<R>> {
-  return callWithConsent({ kind: "ask", route, input }) as Promise<ResponseOf<R>>;
+export function callApi<R extends RequestRoute>(
+  route: R,
+  input: RouteInput<R>,
+  ifMatch?: number,
+): Promise<ResponseOf<R>> {
+  return callWithConsent({ kind: "ask", route, input, ifMatch }) as Promise<ResponseOf<R>>;
 }
 
 export type StreamEvent = { readonly event: string; readonly data: unknown };

@@ -19,9 +19,10 @@ import { Store, useStore } from "../data/store.ts";
 
 const STEP_TONES = { create: "good", update: "busy", remove: "bad", unchanged: "quiet" } as const;
 const EXAMPLE = 'services:\n  web:\n    image: nginx:1.27-alpine\n    ports: ["8080:80"]';
+const EMPTY_DRAFT: ComposeUpload = { name: "", compose: "", variables: "", files: [] };
 
 /** Keeps the draft while the user visits other pages. It stays in memory only, because it may contain passwords. */
-const draftStore = new Store<ComposeUpload>({ name: "", compose: "", variables: "", files: [] });
+const draftStore = new Store(EMPTY_DRAFT);
 
 function editDraft(change: Partial<ComposeUpload>): void {
   draftStore.set({ ...draftStore.value, ...change });
@@ -52,6 +53,7 @@ function DeployForm(): VNode {
   const confirm = async ({ index, stack, dangers }: DeployView): Promise<void> => {
     setPlannedDeploy(undefined);
     await sendUpload({ ...draft, confirmed: { index } }, dangers);
+    draftStore.set(EMPTY_DRAFT);
     toastStore.set(`Deploy: accepted for ${stack}`);
     location.hash = "#/";
   };
@@ -183,14 +185,13 @@ function DeployPlan({
         <p class="notice bad">The file replaces the whole stack. This removes {removedSubjects.join(", ")}.</p>
       )}
       <DangerList dangers={dangers} />
-      {changes.length > 0 && (
-        <div>
-          <button class={dangers === undefined ? "main" : "main bad"} onClick={onConfirm}>
-            Deploy {stack}
-            {dangers && " anyway"}
-          </button>
-        </div>
-      )}
+      {/* A file without changes still ends the warning about a failed update that has gone back to it. */}
+      <div>
+        <button class={dangers === undefined ? "main" : "main bad"} onClick={onConfirm}>
+          Deploy {stack}
+          {dangers && " anyway"}
+        </button>
+      </div>
     </section>
   );
 }

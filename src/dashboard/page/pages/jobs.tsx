@@ -18,7 +18,7 @@ import {
   LoadingOrFailure,
   RelativeTime,
 } from "../components/components.tsx";
-import { DialogActionButton } from "../components/dialog.tsx";
+import { type DialogAction, DialogActionButton } from "../components/dialog.tsx";
 import { Logs } from "../components/lazy-components.ts";
 import { Notices } from "../components/notices.tsx";
 import { Table } from "../components/table.tsx";
@@ -82,18 +82,35 @@ function JobButtons({ job }: { readonly job: JobView }): VNode | null {
         buttonLabel,
         subject: job.name,
         effectText,
-        run: () => callApi(`POST /v1/jobs/{ref}/${action}`, { ref: job.id }),
+        run: async () => {
+          await callApi(`POST /v1/jobs/{ref}/${action}`, { ref: job.id });
+          // Without a number in its address, the job's page shows the newest run.
+          if (action === "run") location.hash = href("jobs", job.name);
+        },
       }}
     />
   );
   return (
     <span class="row tight">
       {button("run", "Run now", "davit starts a run of this job.")}
+      {job.active.map((run) => (
+        <DialogActionButton action={cancelAction(job, run)} />
+      ))}
       {job.suspended
         ? button("resume", "Resume", "Scheduled runs start again. Missed runs are skipped.")
         : button("suspend", "Suspend", "No scheduled runs start. An active run continues.")}
     </span>
   );
+}
+
+function cancelAction({ id: ref, name }: JobView, run: number): DialogAction {
+  return {
+    buttonLabel: `Cancel run ${run}`,
+    confirmLabel: "Stop its tasks",
+    subject: name,
+    effectText: "davit stops the tasks of this run. Later runs start as usual.",
+    run: () => callApi("POST /v1/jobs/{ref}/cancel", { ref, run }),
+  };
 }
 
 function JobPage({ cluster, name, tab, job }: PageProps & { readonly job: JobView }): VNode {

@@ -121,7 +121,8 @@ export function Audit(): VNode {
           columns={{
             Time: ({ at }) => <DateTime at={at} />,
             Who: ({ actor }) => actorName(actor),
-            Action: ({ action }) => action,
+            // A refused request is recorded with the name of its endpoint, such as useVolume.
+            Action: ({ action }) => action.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`),
             Subject: ({ subject }) => subject,
             Message: ({ outcome, message, count = 1 }) => (
               <>

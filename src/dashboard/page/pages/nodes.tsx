@@ -14,13 +14,13 @@ import {
   NotFound,
   type PageProps,
 } from "../components/components.tsx";
-import { type DialogAction, DialogActionButton } from "../components/dialog.tsx";
+import { type DialogAction, DialogActionButton, type Plan } from "../components/dialog.tsx";
 import { Graphs } from "../components/lazy-components.ts";
 import { ADD_NODE_HINT } from "../components/node-cards.tsx";
 import { Notices } from "../components/notices.tsx";
 import { changedKeyValues, KeyValueFields } from "../components/pair-fields.tsx";
 import { Table } from "../components/table.tsx";
-import { isAdmin, isUnconfined } from "../data/live.ts";
+import { clusterStore, isAdmin, isUnconfined } from "../data/live.ts";
 import { callApi } from "../data/socket.ts";
 import { TaskTable } from "./tasks.tsx";
 
@@ -94,6 +94,16 @@ function confirmDeadAction({ id: ref, name }: NodeView): DialogAction {
   };
 }
 
+async function loadDrainPlan({ id: ref }: NodeView): Promise<Plan> {
+  const dangers = await callApi("GET /v1/nodes/{ref}/dangers", { ref });
+  const tasks = [...(clusterStore.value?.tasks.values() ?? [])].filter(
+    ({ nodeId, desired, state }) => nodeId === ref && desired === "running" && state !== "complete",
+  );
+  const services = [...new Set(tasks.map(({ service }) => service))].sort().join(", ");
+  const content = <p>{services === "" ? "It has no tasks." : `It has tasks of ${services}.`}</p>;
+  return { content, dangers, terms: [services, dangers] };
+}
+
 /**
  * Renders a node's action buttons. `withStopActions` adds the actions that keep tasks off the node: pause, drain and
  * confirm dead. `proposedLabel` is prefilled in the labels dialog. The presence "silent" means that the node does not
@@ -128,6 +138,7 @@ export function NodeButtons({
         buttonLabel,
         subject,
         effectText,
+        ...(availability === "drain" && { loadPlan: () => loadDrainPlan(node) }),
         run: () => callApi("PATCH /v1/nodes/{ref}", { ref, body: { availability } }),
       }}
     />
@@ -144,11 +155,7 @@ export function NodeButtons({
         : availabilityButton("active", "Activate", "The node can get tasks again.")}
       {withStopActions &&
         node.availability !== "drain" &&
-        availabilityButton(
-          "drain",
-          "Drain",
-          "Its tasks move to other nodes. Those that fit nowhere else stop, such as tasks with local data.",
-        )}
+        availabilityButton("drain", "Drain", "The node gets no new tasks, and its tasks leave it. Its data stays.")}
     </span>
   );
 }

@@ -51,6 +51,10 @@ export function Notifications(): VNode {
     setSigningSecret(secret ?? signingSecret);
     reload();
   };
+  const onRemoved = (name: string): void => {
+    setSigningSecret((shown) => (shown?.channel === name ? undefined : shown));
+    reload();
+  };
   return (
     <>
       <Heading title="Notifications">
@@ -61,7 +65,7 @@ export function Notifications(): VNode {
       {channels === undefined ? (
         <LoadingOrFailure failure={failure} description="the channels" />
       ) : (
-        <ChannelTable channels={channels} onChange={reload} />
+        <ChannelTable channels={channels} onChange={reload} onRemoved={onRemoved} />
       )}
       {versionStore.value?.caller?.stack === undefined && <Messages refreshKey={refreshKey} />}
     </>
@@ -82,9 +86,13 @@ function SigningSecretNotice({ channel, secret, onHide }: SigningSecret & { read
   );
 }
 
-type ChannelTableProps = { readonly channels: readonly NotificationChannelView[]; readonly onChange: () => void };
+type ChannelTableProps = {
+  readonly channels: readonly NotificationChannelView[];
+  readonly onChange: () => void;
+  readonly onRemoved: (name: string) => void;
+};
 
-function ChannelTable({ channels, onChange }: ChannelTableProps): VNode {
+function ChannelTable({ channels, onChange, onRemoved }: ChannelTableProps): VNode {
   return (
     <Table
       pluralNoun="channels"
@@ -105,7 +113,7 @@ function ChannelTable({ channels, onChange }: ChannelTableProps): VNode {
           isAdmin() && (
             <span class="row tight">
               <DialogActionButton action={testChannel(channel, onChange)} />
-              <DialogActionButton action={removeChannel(channel, onChange)} />
+              <DialogActionButton action={removeChannel(channel, onRemoved)} />
             </span>
           ),
       }}
@@ -222,13 +230,13 @@ function testChannel({ name, kind }: NotificationChannelView, onChange: () => vo
   };
 }
 
-function removeChannel({ name }: NotificationChannelView, onChange: () => void): DialogAction {
+function removeChannel({ name }: NotificationChannelView, onRemoved: (name: string) => void): DialogAction {
   return {
     buttonLabel: "Remove",
     subject: name,
     effectText: "davit sends nothing more to this channel, and deletes its address and its waiting messages.",
     isDestructive: true,
     successMessage: `The channel ${name} was removed`,
-    run: () => callApi("DELETE /v1/notification-channels/{name}", { name }).then(onChange),
+    run: () => callApi("DELETE /v1/notification-channels/{name}", { name }).then(() => onRemoved(name)),
   };
 }

@@ -85,8 +85,9 @@ export function ServiceCards({ cluster, children }: { readonly cluster: Cluster 
       )}
       {groups.map(({ kind, name, services: members }) => {
         const visibleMembers = members.filter((service) => visibleServices.includes(service));
+        const hasOnlyJobs = kind === "stack" && members.every(({ id }) => cluster.jobs.has(id));
         return (
-          visibleMembers.length > 0 && (
+          (visibleMembers.length > 0 || (hasOnlyJobs && matchesFilter(name))) && (
             <section key={name} class="group" aria-label={kind === "stack" ? `Stack ${name}` : name}>
               <p class="row">
                 <span class="title">{kind === "stack" ? <a href={href("stacks", name)}>Stack {name}</a> : name}</span>

@@ -104,7 +104,7 @@ const CREATE_SECRET: DialogAction = {
       <ValueFields />
     </>
   ),
-  run: async (fieldValue, form) => {
+  run: async (fieldValue, { form }) => {
     const name = fieldValue("name").trim();
     // an empty name, "." and ".." cannot be a part of the request's path
     if (/^\.{0,2}$/.test(name)) throw new Error("the name needs letters or digits, such as smtp_password");
@@ -118,7 +118,7 @@ const CREATE_SECRET: DialogAction = {
   },
 };
 
-function changeSecret({ name, services, volumes }: SecretView): DialogAction {
+function changeSecret({ name, index, services, volumes }: SecretView): DialogAction {
   return {
     buttonLabel: "Change value",
     subject: name,
@@ -138,19 +138,19 @@ function changeSecret({ name, services, volumes }: SecretView): DialogAction {
         <ValueFields />
       </>
     ),
-    run: async (_field, form) =>
-      await callApi("PUT /v1/secrets/{name}", { name, body: { data: await readValue(form), replace: true } }),
+    run: async (_field, { form }) =>
+      await callApi("PUT /v1/secrets/{name}", { name, body: { data: await readValue(form), replace: true } }, index),
   };
 }
 
-function removeSecret({ id, name }: SecretView): DialogAction {
+function removeSecret({ id, name, index }: SecretView): DialogAction {
   return {
     buttonLabel: "Remove",
     subject: name,
     effectText: "davit removes the secret. You cannot get its value back.",
     isDestructive: true,
     successMessage: `The secret ${name} was removed`,
-    run: () => callApi("DELETE /v1/secrets/{name}", { name: id }),
+    run: () => callApi("DELETE /v1/secrets/{name}", { name: id }, index),
   };
 }
 
