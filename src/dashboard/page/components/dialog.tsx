@@ -116,35 +116,50 @@ export function useSubmission(): Submission {
   return { isBusy, failure, submit };
 }
 
+type ShownPlan = {
+  readonly planText: ComponentChildren;
+  /** Also set for an action without a plan. */
+  readonly isShown: boolean;
+  /** If the plan has changed, it shows the new one and rejects. */
+  readonly runAsPlanned: (form: FormData) => Promise<void>;
+};
+
+function usePlan({ loadPlan, run }: DialogAction): ShownPlan {
+  const [planCount, setPlanCount] = useState(1);
+  const { value: plan, failure, isReloading } = useAsyncValue(async () => await loadPlan?.(), [planCount]);
+  return {
+    planText:
+      loadPlan && (plan ? <PlanText plan={plan} /> : <LoadingOrFailure failure={failure} description="the plan" />),
+    isShown: loadPlan === undefined || (plan !== undefined && isReloading !== true),
+    runAsPlanned: async (form) => {
+      const current = await loadPlan?.();
+      if (plan !== undefined && !deepEqual(plan.terms, current?.terms)) {
+        setPlanCount(planCount + 1);
+        throw PLAN_CHANGED;
+      }
+      await run((name) => (form.get(name) as string | null) ?? "", { form, index: current?.index }).catch(
+        (error: Failure) => Promise.reject(error.code === "out_of_sequence" ? SUBJECT_CHANGED : error),
+      );
+    },
+  };
+}
+
 function Dialog({ action }: { readonly action: DialogAction }): VNode {
   const {
     buttonLabel,
     confirmLabel = buttonLabel,
     subject,
     effectText,
-    loadPlan,
     fields,
     isDestructive,
     successMessage,
-    run,
   } = action;
   const dialog = useRef<HTMLDialogElement>(null);
   const { isBusy, failure, submit } = useSubmission();
   useLayoutEffect(() => dialog.current?.showModal(), []);
-  const [planCount, setPlanCount] = useState(1);
-  const { value: plan, failure: refusal, isReloading } = useAsyncValue(async () => await loadPlan?.(), [planCount]);
+  const { planText, isShown, runAsPlanned } = usePlan(action);
   // A dialog with fields is about what the user types, so Enter works before its plan has come.
-  const awaitsPlan = loadPlan !== undefined && fields === undefined && (plan === undefined || isReloading === true);
-  const runAsPlanned = async (form: FormData): Promise<void> => {
-    const current = await loadPlan?.();
-    if (plan !== undefined && !deepEqual(plan.terms, current?.terms)) {
-      setPlanCount(planCount + 1);
-      throw PLAN_CHANGED;
-    }
-    await run((name) => (form.get(name) as string | null) ?? "", { form, index: current?.index }).catch(
-      (error: Failure) => Promise.reject(error.code === "out_of_sequence" ? SUBJECT_CHANGED : error),
-    );
-  };
+  const awaitsPlan = fields === undefined && !isShown;
   const runAction = async (form: FormData): Promise<void> => {
     await runAsPlanned(form).catch((error: Failure) => {
       // the user closed the dialog while waiting, so show the error as a toast
@@ -168,7 +183,7 @@ function Dialog({ action }: { readonly action: DialogAction }): VNode {
       >
         <h2 id="change">{subject === undefined ? buttonLabel : `${buttonLabel}: ${titleOf("services", subject)}`}</h2>
         <p>{effectText}</p>
-        {loadPlan && (plan ? <PlanText plan={plan} /> : <LoadingOrFailure failure={refusal} description="the plan" />)}
+        {planText}
         {fields}
         <FailureNotice failure={failure} />
         <div class="row end">
