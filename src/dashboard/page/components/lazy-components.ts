@@ -8,3 +8,4 @@ export const Graphs = lazy("the graphs", async () => (await import("./graphs.tsx
 export const Logs = lazy("the logs", async () => (await import("./logs.tsx")).Logs);
 export const Shell = lazy("the terminal", async () => (await import("./shell.tsx")).Shell);
 export const StackBackups = lazy("the backups", async () => (await import("./stack-backups.tsx")).StackBackups);
+export const KeyValueFields = lazy("the fields", async () => (await import("./pair-fields.tsx")).KeyValueFields);

@@ -7,8 +7,7 @@ import { clusterStore, useQuery } from "../data/live.ts";
 import { callApi } from "../data/socket.ts";
 import { describeImage, LoadingOrFailure } from "./components.tsx";
 import type { DialogAction, Plan } from "./dialog.tsx";
-import { VersionDiff } from "./lazy-components.ts";
-import { changedKeyValues, KeyValueFields } from "./pair-fields.tsx";
+import { KeyValueFields, VersionDiff } from "./lazy-components.ts";
 
 const COMPOSE_FILE_REMINDER = "Change your Compose file too, or its next deployment undoes this.";
 const NEW_VERSION_EFFECT = `davit makes a new version and replaces the tasks. ${COMPOSE_FILE_REMINDER}`;
@@ -72,8 +71,10 @@ export function changeEnvironment({ id: ref, name }: ServiceView): DialogAction 
         renderDetail={({ spec }) => <KeyValueFields values={spec.template.container.env} />}
       />
     ),
-    run: (readField, { index }) =>
-      callApi("POST /v1/services/{ref}/update", { ref, body: { env: changedKeyValues(readField) } }, index),
+    run: async (readField, { index }) => {
+      const env = (await import("./pair-fields.tsx")).changedKeyValues(readField);
+      await callApi("POST /v1/services/{ref}/update", { ref, body: { env } }, index);
+    },
   };
 }
 
