@@ -283,7 +283,7 @@ describe("the history of a service", () => {
         stable: false,
         by: "socket",
         comparedTo: 2,
-        changes: ["image web:v2 → web:v3", expect.stringContaining("failureAction")],
+        changes: ["image web:v2 → web:v3", expect.stringContaining("update_config.failure_action")],
         outcome: { state: "superseded", message: expect.stringContaining("version 3 failed") },
       },
       { version: 2, isCurrent: true, stable: true, outcome: { state: "rolled_back" } },
