@@ -7,6 +7,7 @@ import type { FilesSince } from "#core/facts/volumes/waiting-deletions.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv, lastLine } from "../base/script.ts";
 import countOldFilesScript from "./count-old-files.sh" with { type: "text" };
+import emptyScript from "./empty-volume.sh" with { type: "text" };
 import filesSinceScript from "./files-since.sh" with { type: "text" };
 import unchangedScript from "./unchanged-volumes.sh" with { type: "text" };
 import sizesScript from "./volume-sizes.sh" with { type: "text" };
@@ -83,12 +84,12 @@ async function readTable(shell: HostCommands, argv: readonly string[]): Promise<
 }
 
 /** Enough for millions of files. No user waits for the result. */
-const FILES_SINCE_TIMEOUT_MS = 600_000;
+const ALL_FILES_TIMEOUT_MS = 600_000;
 
 /** Rejects with `unavailable` unless all files were checked. */
 export async function filesSince(shell: HostCommands, volume: string, sinceMs: number): Promise<FilesSince> {
   const argv = scriptArgv("davit-files-since", filesSinceScript, volume, String(sinceMs / 1_000));
-  const { stdout, stderr } = await shell.exec(argv, { root: true, timeoutMs: FILES_SINCE_TIMEOUT_MS });
+  const { stdout, stderr } = await shell.exec(argv, { root: true, timeoutMs: ALL_FILES_TIMEOUT_MS });
   const [, files, olderFiles, changed] = /^(\d+) (\d+) (\d+)\n$/.exec(stdout) ?? [];
   if (changed === undefined)
     throw new DavitError("unavailable", `cannot check the files of ${volume} on ${shell.target}: ${lastLine(stderr)}`);
@@ -115,7 +116,10 @@ export async function deleteVolume(shell: HostCommands, request: DeletionRequest
   if (ownerClusterId === undefined || (!wasUsed && ownerClusterId !== clusterId)) return false;
   await checkHasNoMount(shell, volume);
   await checkHasNoContainer(shell, volume);
-  const { exitCode, stderr } = await shell.exec(["docker", "volume", "rm", volume], { root: true });
+  const options = { root: true, timeoutMs: ALL_FILES_TIMEOUT_MS };
+  const emptied = await shell.exec(scriptArgv("davit-empty", emptyScript, volume), options);
+  const { exitCode, stderr } =
+    emptied.exitCode === 0 ? await shell.exec(["docker", "volume", "rm", volume], options) : emptied;
   if (exitCode === 0) return true;
   // A container may have started since the first check.
   await checkHasNoContainer(shell, volume);

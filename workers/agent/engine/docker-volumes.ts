@@ -1,5 +1,6 @@
 // Implements the EngineVolumes interface with Docker's HTTP API.
 
+import { readdir, rm } from "node:fs/promises";
 import type { ContainerState } from "#ports/container-engine.ts";
 import type { EngineVolume, EngineVolumes, MountingContainer } from "#ports/engine-volumes.ts";
 import { ignoreEngineErrors } from "./docker-engine.ts";
@@ -46,7 +47,12 @@ export class DockerVolumes implements EngineVolumes {
     return readVolume((await this.#http.json("/volumes/create", call)) as VolumeJson);
   }
 
+  /** Docker blocks all other volumes while it deletes files, so they are deleted first. It reports what is left. */
   async remove(name: string): Promise<void> {
+    const { driver, options = {}, path = "" } = (await this.inspect(name)) ?? {};
+    if (driver === "local" && Object.keys(options).length === 0 && (await this.containersUsing(name)).length === 0)
+      for (const entry of await readdir(path).catch(() => []))
+        await rm(`${path}/${entry}`, { recursive: true }).catch(() => undefined);
     const call = { method: "DELETE", timeoutMs: REMOVE_TIMEOUT_MS, description: `remove volume ${name}` } as const;
     await ignoreEngineErrors(this.#http.json(volumePath(name), call));
   }
