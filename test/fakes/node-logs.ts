@@ -56,7 +56,7 @@ export class NodeLogs {
     this.archive.configure(NODE);
     const assignments = { tasks: new Map() } as unknown as AgentCore["assignments"];
     const runs = { all: this.runs } as unknown as AgentCore["runs"];
-    this.#core = { engineView: new EngineView(engine, ""), runs, assignments, clock: this.clock };
+    this.#core = { engineView: new EngineView(engine, "", () => true), runs, assignments, clock: this.clock };
   }
 
   async configure(logRetention: LogRetention): Promise<void> {

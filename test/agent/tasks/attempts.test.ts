@@ -2,6 +2,8 @@
 // Covers retries, attempt limits and the adoption of running containers.
 
 import { describe, expect, test } from "vitest";
+import { failedAttempts } from "#core/facts/services/tasks.ts";
+import { EngineError } from "#ports/container-engine.ts";
 import { AgentWorld, IMAGE, taskId, taskAssignmentOf } from "../agent-world.ts";
 
 describe("task exits and retries", () => {
@@ -281,12 +283,55 @@ describe("engine timeouts while a container starts", () => {
   });
 });
 
+describe("a Docker that answers too slowly", () => {
+  const volume = { name: "data", driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };
+  const once = { ...taskAssignmentOf(1).restart, condition: "none" } as const;
+
+  test.each(["inspectVolume", "createVolume", "inspectImage", "createContainer"] as const)(
+    "is asked again after a timeout of %s, and no attempt has failed, also of a job that runs only once",
+    async (call) => {
+      const world = await new AgentWorld().start();
+      const answer = world.engine[call].bind(world.engine);
+      const timeOut = async () => {
+        await world.clock.sleep(30_000);
+        throw new EngineError("timeout", "no answer within 30 s");
+      };
+      Object.assign(world.engine, { [call]: timeOut });
+      await world.assign(taskAssignmentOf(1, { volumes: [volume], isJob: true, restart: once }));
+      await world.clock.advance(70_000);
+      Object.assign(world.engine, { [call]: answer });
+      await world.clock.advance(30_000);
+      expect([world.status(1)?.state, failedAttempts(world.status(1))]).toEqual(["running", 0]);
+    },
+  );
+
+  test("restarts a container that has died meanwhile as soon as it answers again", async () => {
+    const world = await new AgentWorld().start();
+    await world.assign(taskAssignmentOf(1));
+    await world.clock.advance(5_000);
+    const { engine } = world;
+    const [list, listed] = [
+      engine.listContainers.bind(engine),
+      await engine.listContainers(world.core.engineView.clusterLabel),
+    ];
+    // Until it has cleaned up, Docker lists the container as running, and does not answer about it.
+    engine.listContainers = async () => listed;
+    engine.fail("inspectContainer", "timeout", "no answer within 30 s");
+    engine.exit(world.status(1)?.containerId ?? "", 137);
+    await world.clock.advance(7_000);
+    engine.listContainers = list;
+    engine.heal("inspectContainer");
+    await world.clock.advance(5_000);
+    expect(world.status(1)).toMatchObject({ state: "running", attempt: 2 });
+  });
+});
+
 describe("a wall clock that is set back by an hour", () => {
   test("setting the wall clock back by an hour neither delays a pending attempt nor causes a flood of volume checks", async () => {
     const world = await new AgentWorld([]).start();
     world.engine.isRegistryDown = true;
     const volume = { name: "data", driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };
-    world.engine.fail("inspectVolume", "timeout", "no answer within 30 s");
+    world.engine.fail("inspectVolume", "failed", "the volume driver is broken");
     await world.assign(taskAssignmentOf(1, { volumes: [volume] }));
     world.clock.stepWall(-3_600_000);
     world.engine.isRegistryDown = false;

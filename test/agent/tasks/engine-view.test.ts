@@ -12,7 +12,7 @@ test.each([
   async (hasEvent, state) => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1));
-    const view = new EngineView(world.engine, CLUSTER_ID);
+    const view = new EngineView(world.engine, CLUSTER_ID, () => true);
     world.engine.fail("startContainer", "timeout", "no answer");
     const failure = view.startAndInspect("c1").catch(String);
     if (hasEvent) expect(await view.applyEvent({ kind: "container", action: "start", containerId: "c1" })).toBe(false);

@@ -144,7 +144,7 @@ export class AgentCore implements SharedSessionState {
     this.#secrets = loaded.secrets;
     this.#nodeStart = loaded.nodeStart;
     this.#readyTasks = new ReadyTasks(loaded.assignments, loaded.runs);
-    this.engineView = new EngineView(ports.engine, identity.clusterId);
+    this.engineView = new EngineView(ports.engine, identity.clusterId, ports.isProcessAlive);
     this.#network = this.#createNetworkStages(ports);
     this.dataConfirmation = this.#createDataConfirmation(ports, loaded);
     this.#peers = ports.peers === undefined ? undefined : this.#createPeers(ports, ports.peers);

@@ -6,7 +6,15 @@ import { startFailureCause } from "#core/facts/services/docker-errors.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { splitDigest } from "#core/model/services/image.ts";
 import { advanceRun, markStartFailed, endAttempt, isFinalState } from "./base/transitions.ts";
-import type { ImageInspection, Operation, Outcome, PlanInput, DescribePortOwner, TaskRun } from "./base/types.ts";
+import type {
+  FailedInspection,
+  ImageInspection,
+  Operation,
+  Outcome,
+  PlanInput,
+  DescribePortOwner,
+  TaskRun,
+} from "./base/types.ts";
 import { withDataWait } from "./data-wait.ts";
 import { endFailedStart } from "./failed-start.ts";
 import { watchdogKillReason } from "./plan-lease.ts";
@@ -14,6 +22,8 @@ import { startFailureReason } from "./reasons.ts";
 import { afterResize } from "./resize.ts";
 
 export const NO_SPACE_PATTERN = /no space left on device/i;
+
+type Failure = Extract<Outcome, { ok: false }>;
 
 export type OutcomeContext = Pick<PlanInput, "watchdog"> & {
   readonly nodeName: string;
@@ -67,37 +77,43 @@ function applyEngineOutcome(
     return endAttempt(run, assignment, { state: "failed", reason: killReason, interrupted: true }, context.nowMs);
   const reason = startFailureReason(outcome.errorKind, outcome.reason, assignment, context.nodeName, context.portOwner);
   const cause = startFailureCause(outcome.reason);
-  const end = { state: "rejected", reason: withDiskFullPrefix(reason), cause, interrupted: false } as const;
+  const interrupted = outcome.errorKind === "timeout";
+  const end = { state: "rejected", reason: withDiskFullPrefix(reason), cause, interrupted } as const;
   // An old container may refer to a network or a file that is gone. A taken port would stop a new one too.
-  const mayBeOutdated = outcome.isFromEngine === true && outcome.errorKind !== "port_taken";
+  const mayBeOutdated = outcome.isFromEngine === true && outcome.errorKind !== "port_taken" && !interrupted;
   return (mayBeOutdated ? endFailedStart : endAttempt)(run, assignment, end, context.nowMs);
 }
 
+export function failedInspectionOf({ errorKind, reason }: Failure, atMs: number): FailedInspection {
+  return { kind: "failed", reason, atMs, isUnanswered: errorKind === "timeout" || errorKind === "unreachable" };
+}
+
 /**
- * Returns what is known about an image after a failed pull. If the registry is unreachable, an image
+ * Returns what is known about an image after a failed inspection or pull. If the registry is unreachable, an image
  * that is already present is used. Returns undefined if Docker itself was unreachable.
  */
-export function imageInspectionAfterFailedPull(
+export function imageInspectionAfterFailure(
   previous: ImageInspection | undefined,
-  image: string,
-  outcome: Extract<Outcome, { ok: false }>,
+  { kind, image }: { readonly kind: "inspectImage" | "pull"; readonly image: string },
+  outcome: Failure,
   nodeName: string,
   nowMs: number,
 ): ImageInspection | undefined {
   if (outcome.errorKind === "unreachable") return undefined;
   if (previous?.kind === "present" && (outcome.errorKind === "registry_unreachable" || outcome.errorKind === "timeout"))
     return { ...previous, pulledAtMs: nowMs };
+  if (kind === "inspectImage" && outcome.errorKind === "timeout") return failedInspectionOf(outcome, nowMs);
   const reason = pullFailureReason(image, outcome, nodeName);
   return { kind: "failed", reason, atMs: nowMs, cause: pullFailureCause(outcome) };
 }
 
-function pullFailureCause({ errorKind, reason }: Extract<Outcome, { ok: false }>): TaskFailureCause {
+function pullFailureCause({ errorKind, reason }: Failure): TaskFailureCause {
   if (errorKind === "image_not_found" || errorKind === "registry_denied") return "image_unknown";
   // On a full disk, another image would not help.
   return NO_SPACE_PATTERN.test(reason) ? "container_start" : "image_pull";
 }
 
-function pullFailureReason(image: string, outcome: Extract<Outcome, { ok: false }>, nodeName: string): string {
+function pullFailureReason(image: string, outcome: Failure, nodeName: string): string {
   switch (outcome.errorKind) {
     case "image_not_found":
       if (image.includes("@"))

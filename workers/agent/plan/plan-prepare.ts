@@ -28,7 +28,12 @@ export type Preparation =
   | { readonly kind: "ready" }
   | { readonly kind: "needsOperations"; readonly operations: readonly Operation[] }
   | { readonly kind: "waiting"; readonly reason: string; readonly wakeAtMs: number }
-  | { readonly kind: "rejected"; readonly reason: string; readonly cause?: TaskFailureCause };
+  | {
+      readonly kind: "rejected";
+      readonly reason: string;
+      readonly cause?: TaskFailureCause;
+      readonly isUnanswered?: boolean;
+    };
 
 /**
  * Checks all prerequisites. A rejection takes precedence over operations, and operations take precedence over waiting.
@@ -176,11 +181,7 @@ function prepareImage(input: PlanInput, assignment: TaskAssignment, run: TaskRun
   switch (inspection.kind) {
     case "failed":
       if (isFromThisAttempt(inspection.atMs, run, input.nowMs))
-        return {
-          kind: "rejected",
-          reason: inspection.reason,
-          cause: inspection.cause ?? "image_pull",
-        };
+        return { ...inspection, kind: "rejected", cause: inspection.cause ?? "image_pull" };
       return needsOperation({ kind: "inspectImage", pool: "inspect", resourceKey, image });
     case "missing":
       if (pullPolicy === "never" && !isClusterImage(image))
@@ -215,7 +216,7 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
       return { kind: "rejected", cause: "volume", reason };
     }
     case "failed":
-      return { kind: "rejected", reason: inspection.reason, cause: "volume" };
+      return { ...inspection, kind: "rejected", cause: "volume" };
     case "missing": {
       if (volume.external && volume.hadHistory !== true)
         return {

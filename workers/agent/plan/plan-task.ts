@@ -442,7 +442,7 @@ function planPrepared(
         state: "rejected",
         reason: preparation.reason,
         cause: preparation.cause,
-        interrupted: false,
+        interrupted: preparation.isUnanswered === true,
       } as const;
       return {
         run: endAttempt(preparing, assignment, end, input.nowMs),

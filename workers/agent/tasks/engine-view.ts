@@ -26,6 +26,7 @@ const STATE_CHANGE_EVENTS = /^(die|start|pause|unpause|health_status)/;
 export class EngineView {
   readonly #engine: ContainerEngine;
   readonly #clusterLabel: string;
+  readonly #isProcessAlive: (pid: number) => boolean;
   readonly #containers = new Map<string, ObservedContainer>();
   /** The containers that this agent is starting. True once Docker has sent the `start` event. */
   readonly #startsInProgress = new Map<string, boolean>();
@@ -39,7 +40,8 @@ export class EngineView {
   readonly failedConfigs = new Map<string, ConfigFetchFailure>();
   bridge: BridgeInspection | undefined;
 
-  constructor(engine: ContainerEngine, clusterId: string) {
+  constructor(engine: ContainerEngine, clusterId: string, isProcessAlive: (pid: number) => boolean) {
+    this.#isProcessAlive = isProcessAlive;
     this.#engine = engine;
     this.#clusterLabel = `davit.cluster=${clusterId}`;
   }
@@ -90,9 +92,11 @@ export class EngineView {
   async refresh(isAfterOutage: boolean): Promise<void> {
     const previousIds = new Set(this.#containers.keys());
     const listedContainers = await this.#engine.listContainers(this.#clusterLabel);
-    const changedContainers = listedContainers.filter(
-      (container) => this.#containers.get(container.id)?.state !== container.state,
-    );
+    const changedContainers = listedContainers.filter(({ id, state }) => {
+      const cached = this.#containers.get(id);
+      // Docker lists a dead container as running until it has cleaned up, and its event may have come before.
+      return cached?.state !== state || (state === "running" && !this.#isProcessAlive(cached.pid ?? 0));
+    });
     await inParallel(changedContainers, (container) => this.inspect(container.id, isAfterOutage));
     const currentIds = new Set(listedContainers.map((container) => container.id));
     // A container that was created during the refresh is in neither set, so it is kept.

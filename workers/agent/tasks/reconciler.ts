@@ -27,7 +27,7 @@ import {
   type DescribePortOwner,
   type TaskRun,
 } from "../plan/base/types.ts";
-import { imageInspectionAfterFailedPull, applyOutcome } from "../plan/outcome.ts";
+import { applyOutcome, failedInspectionOf, imageInspectionAfterFailure } from "../plan/outcome.ts";
 import { planAgent } from "../plan/plan-agent.ts";
 import { leaseWaitReason } from "../plan/plan-lease.ts";
 import { planOutage } from "../plan/plan-outage.ts";
@@ -430,9 +430,7 @@ export class Reconciler {
   /** Stores what the operation found out about a bridge, image, volume, config or connection count. */
   #recordInspections(operation: Operation, outcome: Outcome, nodeName: string, nowMs: number): void {
     const { view } = this.#context;
-    const failedInspection = outcome.ok
-      ? undefined
-      : ({ kind: "failed", reason: outcome.reason, atMs: nowMs } as const);
+    const failedInspection = outcome.ok ? undefined : failedInspectionOf(outcome, nowMs);
     switch (operation.kind) {
       case "inspectBridge":
       case "createBridge":
@@ -443,7 +441,7 @@ export class Reconciler {
       case "pull": {
         const inspection = outcome.ok
           ? outcome.image
-          : imageInspectionAfterFailedPull(view.images.get(operation.image), operation.image, outcome, nodeName, nowMs);
+          : imageInspectionAfterFailure(view.images.get(operation.image), operation, outcome, nodeName, nowMs);
         if (inspection !== undefined) view.images.set(operation.image, inspection);
         return;
       }

@@ -96,7 +96,8 @@ export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: Attemp
   const succeeded = end.state === "complete";
   const decision = decideRetry(run, {
     policy: assignment.restart,
-    runsOnce: assignment.isJob || end.changes?.isDone === true,
+    // A job whose container Docker was too slow to create has not run.
+    runsOnce: (assignment.isJob && !(end.state === "rejected" && end.interrupted)) || end.changes?.isDone === true,
     succeeded,
     interrupted: end.interrupted,
     nowMs,

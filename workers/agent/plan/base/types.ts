@@ -158,7 +158,14 @@ export type ImageInspection =
       readonly volumes?: readonly string[];
       readonly pulledAtMs?: number;
     }
-  | { readonly kind: "failed"; readonly reason: string; readonly atMs: number; readonly cause?: TaskFailureCause };
+  | (FailedInspection & { readonly cause?: TaskFailureCause });
+/** `isUnanswered`: Docker did not answer, which is no fault of the task. */
+export type FailedInspection = {
+  readonly kind: "failed";
+  readonly reason: string;
+  readonly atMs: number;
+  readonly isUnanswered?: boolean;
+};
 /**
  * The result of inspecting a volume. Volumes are inspected again for each attempt, because Docker would silently
  * replace a deleted volume with an empty one.
@@ -166,7 +173,7 @@ export type ImageInspection =
 export type VolumeInspection =
   | { readonly kind: "missing"; readonly atMs: number }
   | ({ readonly kind: "present"; readonly atMs: number } & VolumeDriver)
-  | { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
+  | FailedInspection;
 export type BridgeInspection =
   | { readonly kind: "missing" }
   | {
@@ -177,7 +184,7 @@ export type BridgeInspection =
       readonly mismatch?: BridgeMismatch;
       readonly atMs: number;
     }
-  | { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
+  | FailedInspection;
 
 /** A config that could not be fetched. Stored configs are listed in `PlanInput.storedConfigs`. */
 export type ConfigFetchFailure = { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
