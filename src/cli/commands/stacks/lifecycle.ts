@@ -105,7 +105,7 @@ export const restart = buildCommand<Flags, string[], CliContext>({
   docs: {
     brief: "restart services of this folder's stack",
     fullDescription:
-      "Replaces the tasks of services one after the other, following their update_config. Stopped services start. It does not apply changes of the Compose file: davit deploy does. Jobs are not run.",
+      "Replaces the tasks of services one after the other, following their update_config. Dependencies go first. Stopped services start. It does not apply changes of the Compose file: davit deploy does. Jobs are not run.",
   },
   parameters: PARAMETERS,
   async func(flags, ...names) {
@@ -123,7 +123,9 @@ export const restart = buildCommand<Flags, string[], CliContext>({
       printInfo(this, `${name} is a job and is not run; to run it now: \`davit job run ${name}\``);
     }
     const restarted: ServiceView[] = [];
-    for (const { id, name } of services.filter((service) => !jobs.includes(service))) {
+    // The coordinator lets a restart wait for the dependencies that are restarting already.
+    const inOrder = (await groupInDependencyOrder(this, services)).flat();
+    for (const { id, name } of inOrder.filter((service) => !jobs.includes(service))) {
       restarted.push(await client("POST /v1/services/{ref}/restart", { ref: id }));
       printResult(this, `restarting ${name}`);
     }

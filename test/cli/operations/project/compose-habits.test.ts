@@ -74,6 +74,14 @@ describe("habits from Docker Compose", () => {
     ]);
   });
 
+  test("`davit restart` restarts a dependency before the services that need it, whatever their names are", async () => {
+    const needsDb = "{ image: web:v1, depends_on: { db: { condition: service_healthy } } }";
+    const { davit } = await project(`services: { app: ${needsDb}, db: { image: db:v1 }, web: ${needsDb} }`);
+    const { stdout, stderr } = await davit("restart");
+    expect(stdout.match(/shop_\w+/g)).toEqual(["shop_db", "shop_app", "shop_web"]);
+    expect(stderr.match(/✓ shop_\w+/g)?.[0]).toBe("✓ shop_db");
+  });
+
   test("a service named in `davit deploy` is deployed even if its profile is inactive, and a later plain deploy leaves it alone", async () => {
     const { davit, running } = await project(
       "services: { web: { image: web:v1 }, db: { image: db:v1, profiles: [tools] } }",
