@@ -80,6 +80,7 @@ export type TaskLogOptions = {
 export type LineMatcher = (texts: readonly string[]) => Promise<readonly boolean[]>;
 export type TaskLogLine = {
   readonly attempt?: number;
+  readonly isNote?: true;
   readonly stream: "stdout" | "stderr";
   readonly at: string;
   readonly text: string;

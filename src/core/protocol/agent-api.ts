@@ -53,6 +53,8 @@ export type AgentLogLine = {
   readonly at: string;
   readonly text: string;
   readonly attempt: number;
+  /** The text is davit's, and says that lines are missing. */
+  readonly isNote?: true;
 };
 
 export type ExecQuery = {

@@ -1,10 +1,12 @@
 // Tests reading a container's log directly from the files of Docker's json-file driver.
 
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { readContainerLines } from "#workers/agent/logs/container-lines.ts";
+import { SkippedFiles } from "#workers/agent/logs/skipped-files.ts";
 
 const engine = {
   async *logs() {
@@ -42,4 +44,24 @@ test("rotated files are read in order, parts of long lines are joined, and damag
 
 test("if a container's log file cannot be opened, the agent reads the log through Docker's API", async () => {
   expect(await read({})).toEqual(["00.000000000Z stdout from the API"]);
+});
+
+test.each([
+  ["a whole file is skipped", ["01", "02", "07", "08"], ["02.000000000Z 07.000000000Z"]],
+  ["all lines come, with pauses", ["01", "02", "04", "07"], []],
+  ["it begins in a later file", ["07", "08"], []],
+])("a follower hears of missing lines only if there are some: %s", async (_what, sent, gaps) => {
+  const folder = mkdtempSync(join(tmpdir(), "davit-json-log-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const path = join(folder, "c.log");
+  using skipped = new SkippedFiles(new FakeClock(), path);
+  for (const first of ["01", "04", "07"]) {
+    writeFileSync(path, "");
+    await skipped.look();
+    writeFileSync(path, entry("line\n", first));
+    await skipped.look();
+    renameSync(path, `${path}.${first}`);
+  }
+  const found = sent.flatMap((seconds) => skipped.gapBefore(`2026-01-01T00:00:${seconds}.000000000Z`) ?? []);
+  expect(found.map(({ after, before }) => `${after.slice(17)} ${before.slice(17)}`)).toEqual(gaps);
 });

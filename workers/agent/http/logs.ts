@@ -14,6 +14,7 @@ import type { AgentCore } from "../control/agent-core.ts";
 import { type LogPart, logPartsOf, periodComparer } from "../logs/attempt-logs.ts";
 import { oomKillLine } from "../logs/container-source.ts";
 import { LogLineSplitter, type LogLine } from "../logs/log-lines.ts";
+import { type LogGap, SkippedFiles } from "../logs/skipped-files.ts";
 import { attemptOf } from "../plan/base/types.ts";
 import type { ObservedContainer } from "../plan/base/types.ts";
 import { writeWithBackpressure } from "../volumes/base/program.ts";
@@ -95,11 +96,17 @@ async function streamAttempt(
     const compare = periodComparer({ untilMs: next.sinceMs });
     return lines.filter((line) => compare(line) === 0);
   };
+  const logPath = options.follow ? container.logPath : undefined;
+  using skipped = logPath === undefined ? undefined : new SkippedFiles(context.core.clock, logPath);
+  const withGap = (line: LogLine): readonly LogLine[] => {
+    const gap = skipped?.gapBefore(line.at);
+    return gap === undefined ? [line] : [gapLine(gap), line];
+  };
   try {
     for await (const chunk of context.engine.logs(container.id, request, signal)) {
       const lines = splitter.push(chunk);
       const own = ownLines(lines);
-      await writeLines(response, own, attempt);
+      await writeLines(response, own.flatMap(withGap), attempt);
       if (own.length < lines.length) return;
     }
   } catch (error) {
@@ -116,6 +123,11 @@ async function streamAttempt(
     [...ownLines(splitter.end()), ...(await readOomKillLine(context, container, options.sinceMs))],
     attempt,
   );
+}
+
+function gapLine({ after, before }: LogGap): Omit<AgentLine<"taskLogs">, "attempt"> {
+  const text = `lines between ${after} and ${before} are missing, because the task writes faster than they can be followed`;
+  return { stream: "stderr", at: after, text, isNote: true };
 }
 
 /** Returns an extra log line if the OOM killer ended a serverless function, which cannot log that reason itself. */

@@ -26,6 +26,12 @@ export async function openLogFiles(path: string): Promise<readonly FileHandle[]>
   }
 }
 
+/** Returns the time of a file's first entry, if it has one. */
+export async function readFirstTime(path: string): Promise<string | undefined> {
+  const entry = parseEntry((await Bun.file(path).slice(0, CHUNK_BYTES).text()).split("\n", 1)[0] ?? "");
+  return entry && toLogTime(entry.time);
+}
+
 /** Yields the lines of the files in batches, and closes the files. */
 export async function* readLogFiles(files: readonly FileHandle[]): AsyncGenerator<readonly LogLine[]> {
   const joiner = new EntryJoiner();

@@ -67,11 +67,15 @@ export class LogRequest {
       this.deps.backend.taskLogs(asId<"task">(log.taskId), options, onLine, signal),
     );
     let at = toLogTime(log.startedAtMs);
-    for await (const lines of batches)
+    for await (const batch of batches) {
+      const { notes = [], lines = [] } = Object.groupBy(batch, ({ isNote }) => (isNote === true ? "notes" : "lines"));
+      const node = log.node.name;
+      for (const { text } of notes) this.sendNote({ node, message: `${log.task} on ${node}: ${text}` });
       yield lines.map((line) => {
         if (!Number.isNaN(Date.parse(line.at))) at = toLogTime(line.at);
         return toLogLine({ ...log, attempt: line.attempt ?? log.attempt }, { ...line, at });
       });
+    }
   }
 
   /** Applies the filter on the coordinator. */
