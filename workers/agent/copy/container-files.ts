@@ -2,7 +2,7 @@
 // root, and the container may swap a folder for a link at any time. So each name is opened in an open folder, and links
 // are resolved here. A path is a string with one character for each byte, because names need not be UTF-8.
 
-import { closeSync, constants, fstatSync, openSync, readlinkSync, type Stats, statfsSync } from "node:fs";
+import { closeSync, constants, fstatSync, lstatSync, openSync, readlinkSync, type Stats, statfsSync } from "node:fs";
 import { posix } from "node:path";
 
 /** Refers to a file without opening it, which could start a device or wait for a pipe. */
@@ -23,6 +23,7 @@ export class ContainerFile {
   /** A path on the host that leads to this very file, even after it was renamed. */
   readonly handle: string;
   readonly #fd: number;
+  #belongsToKernel: boolean | undefined;
 
   constructor(hostPath: string | Buffer, path: string) {
     this.#fd = openSync(hostPath, O_PATH | constants.O_NOFOLLOW);
@@ -32,7 +33,7 @@ export class ContainerFile {
   }
 
   get belongsToKernel(): boolean {
-    return KERNEL_FILE_SYSTEMS.has(statfsSync(this.handle).type);
+    return (this.#belongsToKernel ??= KERNEL_FILE_SYSTEMS.has(statfsSync(this.handle).type));
   }
 
   /** Use the result only in calls that do not follow a link at the end of a path. */
@@ -43,8 +44,11 @@ export class ContainerFile {
   }
 
   child(name: string): ContainerFile | undefined {
+    const hostPath = this.hostPathOf(name);
+    // Most files of a copy are new, and an exception for each would be slow.
+    if (lstatSync(hostPath, { throwIfNoEntry: false }) === undefined) return undefined;
     try {
-      return new ContainerFile(this.hostPathOf(name), posix.join(this.path, name));
+      return new ContainerFile(hostPath, posix.join(this.path, name));
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
       throw error;

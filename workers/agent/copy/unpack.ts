@@ -6,6 +6,10 @@ import {
   chmodSync,
   chownSync,
   closeSync,
+  fchmodSync,
+  fchownSync,
+  fstatSync,
+  futimesSync,
   lchownSync,
   linkSync,
   mkdirSync,
@@ -32,18 +36,39 @@ const IMPLIED_FOLDER: Permissions = { uid: 0, gid: 0, mode: 0o755 };
 export async function unpack(container: Container, path: string, archive: ByteStream): Promise<void> {
   using target = openFolder(container.root, path);
   const extraction = { ...container, target: target.path, inheritedOwners: new Map<string, Owner>() };
-  for await (const entry of tarEntries(archive, "latin1")) await unpackEntry(extraction, entry);
+  // Most entries are in the same folder as the one before, and opening it takes longer than writing a small file.
+  let open: { readonly path: string; readonly folder: ContainerFile } | undefined;
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => open?.folder[Symbol.dispose]());
+  for await (const entry of tarEntries(archive, "latin1")) {
+    const entryPath = pathOf(extraction, bytesOf(entry, "path", entry.name));
+    const isFolder = entry.header.type === "directory";
+    const folderPath = isFolder ? entryPath : posix.dirname(entryPath);
+    if (open?.path !== folderPath) {
+      using _previous = open?.folder;
+      open = undefined;
+      const folder = openFolder(container.root, folderPath, (parent, name) => {
+        const isSent = isFolder && name === posix.basename(entryPath);
+        makeFolder(extraction, parent, name, isSent ? sentPermissions(entry) : IMPLIED_FOLDER);
+      });
+      open = { path: folderPath, folder };
+    }
+    if (!isFolder) await unpackEntry(extraction, open.folder, entryPath, entry);
+  }
 }
 
-async function unpackEntry(extraction: Extraction, entry: TarEntry): Promise<void> {
-  const { type, mode, uid, gid, mtime } = entry.header;
-  const path = pathOf(extraction, bytesOf(entry, "path", entry.name));
-  const sent = { mode, uid: Number(paxOf(entry, "uid") ?? uid), gid: Number(paxOf(entry, "gid") ?? gid) };
-  const isFolder = type === "directory";
-  using folder = openFolder(extraction.root, isFolder ? path : posix.dirname(path), (parent, name) =>
-    makeFolder(extraction, parent, name, isFolder && name === posix.basename(path) ? sent : IMPLIED_FOLDER),
-  );
-  if (isFolder) return;
+function sentPermissions(entry: TarEntry): Permissions {
+  const { mode, uid, gid } = entry.header;
+  return { mode, uid: Number(paxOf(entry, "uid") ?? uid), gid: Number(paxOf(entry, "gid") ?? gid) };
+}
+
+async function unpackEntry(
+  extraction: Extraction,
+  folder: ContainerFile,
+  path: string,
+  entry: TarEntry,
+): Promise<void> {
+  const { type, mtime } = entry.header;
   if (!["file", "symlink", "link", "fifo"].includes(type) || paxOf(entry, "GNU.sparse.major") !== undefined)
     throw new Error(`${path} is a device or a sparse file: make the archive without those`);
   const name = posix.basename(path);
@@ -54,16 +79,28 @@ async function unpackEntry(extraction: Extraction, entry: TarEntry): Promise<voi
       throw new Error(`${path} is mounted, so only its contents can change`);
     return await writeContents(openSync(existing.handle, "w"), entry.content);
   }
-  const permissions = decide(extraction, folder, sent, existing?.stats.isFile() === true ? existing.stats : undefined);
+  const permissions = decide(
+    extraction,
+    folder,
+    sentPermissions(entry),
+    existing?.stats.isFile() === true ? existing.stats : undefined,
+  );
   if (existing !== undefined) unlinkSync(folder.hostPathOf(name));
-  await create(extraction, folder.hostPathOf(name), entry);
+  if (type === "file")
+    return await writeContents(openSync(folder.hostPathOf(name), "wx", 0o600), entry.content, (fd) => {
+      // Some shares refuse even a change to the same owner.
+      const { uid, gid } = fstatSync(fd);
+      if (uid !== permissions.uid || gid !== permissions.gid) fchownSync(fd, permissions.uid, permissions.gid);
+      fchmodSync(fd, permissions.mode);
+      futimesSync(fd, mtime, mtime);
+    });
+  createSpecial(extraction, folder.hostPathOf(name), entry);
   if (type === "symlink") lchownSync(folder.hostPathOf(name), permissions.uid, permissions.gid);
   else if (type !== "link") setAttributes(folder, name, permissions, mtime);
 }
 
-async function create(extraction: Extraction, hostPath: Buffer, entry: TarEntry): Promise<void> {
+function createSpecial(extraction: Extraction, hostPath: Buffer, entry: TarEntry): void {
   const { type, linkname } = entry.header;
-  if (type === "file") return await writeContents(openSync(hostPath, "wx", 0o600), entry.content);
   if (type === "fifo") return void execFileSync("mkfifo", [hostPath.toString()]);
   const target = bytesOf(entry, "linkpath", linkname ?? "");
   if (type === "symlink") return symlinkSync(Buffer.from(target, "latin1"), hostPath);
@@ -71,9 +108,10 @@ async function create(extraction: Extraction, hostPath: Buffer, entry: TarEntry)
   linkSync(folder.hostPathOf(posix.basename(target)), hostPath);
 }
 
-async function writeContents(fd: number, content: ByteStream): Promise<void> {
+async function writeContents(fd: number, content: ByteStream, finish?: (fd: number) => void): Promise<void> {
   try {
     for await (const chunk of content) writeFileSync(fd, chunk);
+    finish?.(fd);
   } finally {
     closeSync(fd);
   }
