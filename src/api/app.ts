@@ -48,6 +48,7 @@ import type { ApiOptions, ApiDependencies } from "./server/dependencies.ts";
 import { asDavitError, problemResponse } from "./server/errors.ts";
 import { IdempotencyCache } from "./server/idempotency-cache.ts";
 import { LargeBodies } from "./server/large-bodies.ts";
+import { LastKnownSizes } from "./server/last-known-sizes.ts";
 import { NodeStreamLimits, RequestLimits } from "./server/limits.ts";
 import { NodeQueries } from "./server/node-queries.ts";
 import { OpenStreams } from "./server/open-streams.ts";
@@ -80,6 +81,10 @@ export function createApi(backend: Backend, options: ApiOptions): ApiApp {
     uploadSpace: new UploadSpace(backend, options.log),
     uploads: new UploadQuotas(backend, streams, options),
     nodeQueries: new NodeQueries(streams),
+    lastKnownSizes: new LastKnownSizes({
+      after: (ms, run) => options.clock.after(ms, run),
+      nowMs: () => backend.nowMs(),
+    }),
     nodeStreamLimits: new NodeStreamLimits(),
     bodyReader: new RequestBodyReader(options.clock),
     largeBodies: new LargeBodies(options.clock, () => backend.nowMs()),

@@ -8,6 +8,7 @@ import type { Signer, Verifier } from "#ports/signer.ts";
 import type { Backend } from "../backend/backend.ts";
 import type { IdempotencyCache } from "./idempotency-cache.ts";
 import type { LargeBodies } from "./large-bodies.ts";
+import type { LastKnownSizes } from "./last-known-sizes.ts";
 import type { NodeStreamLimits } from "./limits.ts";
 import type { NodeQueries } from "./node-queries.ts";
 import type { OpenStreams } from "./open-streams.ts";
@@ -36,6 +37,7 @@ export type ApiDependencies = {
   readonly uploads: UploadQuotas;
   readonly uploadSpace: UploadSpace;
   readonly nodeQueries: NodeQueries;
+  readonly lastKnownSizes: LastKnownSizes;
   readonly nodeStreamLimits: NodeStreamLimits;
   readonly bodyReader: RequestBodyReader;
   readonly largeBodies: LargeBodies;

@@ -6,7 +6,7 @@ import { endpoint, booleanParam, integerParam } from "../base/endpoint.ts";
 import { acceptedRiskSchema, acceptParam, shortText } from "../base/fields.ts";
 import type { Infer } from "../base/infer.ts";
 import { dangersField } from "../base/problem.ts";
-import { optional, text } from "../base/response-fields.ts";
+import { optional, text, timestamp } from "../base/response-fields.ts";
 import { protectionSchema, volumeBackupSchema } from "./backups.ts";
 
 const volumeSchema = z
@@ -197,6 +197,8 @@ const volumeSizeSchema = z
     node: text,
     /** The size of the volume's data on this node. If absent, `message` says why it is unknown. */
     bytes: optional(z.int()),
+    /** Set if this is the last known size, and not a new one. */
+    measuredAt: optional(timestamp),
     /** Set if the node answers, but does not have the volume. */
     isMissing: optional(z.literal(true)),
     /**
@@ -302,6 +304,7 @@ export const listVolumeSizes = endpoint("GET /v1/volume-sizes", {
   access: "read",
   query: z.strictObject({
     volume: z.exactOptional(shortText.openapi({ description: "only this volume: name or ID" })),
+    lastKnown: booleanParam("answer with the last known sizes if measuring is slow"),
   }),
   answer: z.array(volumeSizeSchema),
 });

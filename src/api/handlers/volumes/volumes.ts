@@ -4,6 +4,7 @@ import type * as contract from "#contract/volumes/volumes.ts";
 import { ifUnchanged } from "#core/commands/base/if-match.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
+import { holdersOf, pinOf } from "#core/facts/volumes/copies.ts";
 import { copyRisks } from "#core/volumes/data-risk.ts";
 import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
 import type { Actor } from "../../server/context.ts";
@@ -60,7 +61,13 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
       await mutate(deps, actor, "volume.remove_old_copies", command);
       return undefined;
     },
-    "GET /v1/volume-sizes": ({ query, actor }) => measure(actor, query.volume),
+    "GET /v1/volume-sizes": ({ query: { volume, lastKnown }, actor }) => {
+      if (lastKnown !== true) return measure(actor, volume);
+      const { state, presence } = backend.world();
+      const places = [...state.volume.values()].map(({ id }) => [id, holdersOf(pinOf(state, id))]);
+      const key = JSON.stringify([volume, places, [...presence]]);
+      return deps.lastKnownSizes.read(actor.id, key, () => measure(actor, volume));
+    },
     "GET /v1/volume-risks": async ({ actor }) => {
       const sizes = await measure(actor);
       return copyRisks(dataFacts(backend.world(), sizes, backend.nowMs()));

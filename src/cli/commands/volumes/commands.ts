@@ -26,7 +26,7 @@ import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
 import { renderTable, tableWidth } from "../../render/table.ts";
 import { renderBackup, volumeBackup, volumeSnapshots } from "./backup.ts";
 import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
-import { renderLastUse, renderSize, withNotes } from "./copy-labels.ts";
+import { renderLastUse, renderSizeWithAge, withNotes } from "./copy-labels.ts";
 import { volumeExport, volumeImport, volumeMove } from "./data.ts";
 import { volumePrune } from "./prune.ts";
 import { volumeRestore } from "./restore.ts";
@@ -39,7 +39,7 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   async func({ json }) {
     const client = await this.client();
     const volumes = await client("GET /v1/volumes");
-    const sizes = volumes.length === 0 ? [] : await client("GET /v1/volume-sizes");
+    const sizes = volumes.length === 0 ? [] : await client("GET /v1/volume-sizes", { lastKnown: !json });
     if (json)
       return printJson(
         this,
@@ -84,7 +84,7 @@ function renderVolumes(
       name,
       driver,
       locations.join(", ") || "-",
-      copies.map(({ node }) => renderSize(sizes, name, node)).join(", ") || "-",
+      copies.map(({ node }) => renderSizeWithAge(sizes, name, node, nowMs)).join(", ") || "-",
       services.join(", ") ||
         (replaced === undefined ? "-" : `- (old data, set aside ${formatAge(replaced.at, nowMs)} ago)`),
       renderBackup(volume, nowMs),

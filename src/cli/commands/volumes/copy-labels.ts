@@ -20,3 +20,15 @@ export function renderSize(sizes: readonly VolumeSizeView[], volume: string, nod
   const size = sizes.find((entry) => entry.volume === volume && entry.node === node)?.bytes;
   return size === undefined ? "?" : formatBytes(size);
 }
+
+/** A size from the last minute is as good as a new one. */
+export function renderSizeWithAge(
+  sizes: readonly VolumeSizeView[],
+  volume: string,
+  node: string,
+  nowMs: number,
+): string {
+  const { measuredAt } = sizes.find((entry) => entry.volume === volume && entry.node === node) ?? {};
+  const isOld = measuredAt !== undefined && nowMs - Date.parse(measuredAt) > 60_000;
+  return withNotes(renderSize(sizes, volume, node), isOld ? `${formatAge(measuredAt, nowMs)} ago` : undefined);
+}
