@@ -38,24 +38,34 @@ export async function listStoredFolder(layers: readonly ImageBlob[], store: Blob
     ),
   ];
   let notes: EditNotes | undefined;
-  for (const [layer, inLayer] of Map.groupBy(
-    entries.filter((entry) => entry.kind === "file"),
-    (file) => layers[file.layer],
-  )) {
-    if (layer === undefined) continue;
-    const loaded = layer.sizeBytes <= MAX_LOADED_LAYER_BYTES ? await join(store.read(layer)) : undefined;
-    for (const file of inLayer) {
-      const { path, mode, offset, sizeBytes } = file;
-      const end = offset + sizeBytes;
-      const chunks = loaded === undefined ? store.readPart(layer, offset, end) : [loaded.subarray(offset, end)];
-      if (path !== NOTES_FILE) files.push({ path, ...(await describe(mode, chunks)), ...trackingOf(file) });
-      else if (sizeBytes <= MAX_NOTES_BYTES) notes = decodeNotes(await join(chunks));
+  for await (const inLayer of filesByLayer(entries, layers, store))
+    for (const { file, read } of inLayer) {
+      const { path, mode, sizeBytes } = file;
+      if (path !== NOTES_FILE) files.push({ path, ...(await describe(mode, read())), ...trackingOf(file) });
+      else if (sizeBytes <= MAX_NOTES_BYTES) notes = decodeNotes(await join(read()));
     }
-  }
   return { files, notes };
 }
 
 type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+type StoredFile = { readonly file: Extract<IndexEntry, { kind: "file" }>; readonly read: () => Chunks };
+
+/** Yields the files of one layer after the other. */
+export async function* filesByLayer(
+  entries: readonly IndexEntry[],
+  layers: readonly ImageBlob[],
+  store: Blobs,
+): AsyncGenerator<readonly StoredFile[]> {
+  const files = entries.filter((entry) => entry.kind === "file");
+  for (const [layer, inLayer] of Map.groupBy(files, (file) => layers[file.layer])) {
+    if (layer === undefined) continue;
+    const loaded = layer.sizeBytes <= MAX_LOADED_LAYER_BYTES ? await join(store.read(layer)) : undefined;
+    yield inLayer.map((file) => {
+      const [start, end] = [file.offset, file.offset + file.sizeBytes];
+      return { file, read: () => (loaded ? [loaded.subarray(start, end)] : store.readPart(layer, start, end)) };
+    });
+  }
+}
 
 async function describe(mode: number, chunks: Chunks): Promise<Omit<DeployedFile, "path">> {
   const hash = createHash("sha256");

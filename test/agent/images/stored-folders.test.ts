@@ -2,7 +2,16 @@
 // ends its fetch.
 
 import { createHash } from "node:crypto";
-import { existsSync, mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
@@ -71,6 +80,18 @@ test("a transfer continues after a restart of the agent, and a new version needs
   const texts = ["index.html", "docs/59", "empty", "film"].map((name) => readFileSync(join(path, name), "utf8"));
   expect(texts).toEqual(["two", "page 59", "", "f".repeat(MIB)]);
   expect(readlinkSync(join(path, "latest"))).toBe("docs/7");
+}, 60_000);
+
+test("a folder with too many files to sync one by one arrives whole, with its modes", async () => {
+  const { folders } = await createNode();
+  const entries = Array.from({ length: 1_200 }, (_, index) => file(`page-${index}`, `page ${index}`));
+  const large = packFolder({ stack: "shop", label: "./site" }, entries, hash);
+  await deliver(folders, large);
+  const path = await folders.prepareMount(large.reference);
+  expect(
+    readdirSync(path).filter((name) => readFileSync(join(path, name), "utf8") === name.replace("-", " ")),
+  ).toHaveLength(1_200);
+  expect(statSync(join(path, "page-7")).mode & 0o777).toBe(0o444);
 }, 60_000);
 
 test("a node keeps the folders of its tasks and the last used version, sends for a damaged layer again, and removes the rest", async () => {

@@ -1,8 +1,9 @@
 // Lists a volume's files with the hashes of their contents, so that a deployment can compare them with a local folder.
 
 import { createHash } from "node:crypto";
-import { constants } from "node:fs";
-import { open, readlink } from "node:fs/promises";
+import { closeSync, constants, fstatSync, openSync, readSync } from "node:fs";
+import { readlink } from "node:fs/promises";
+import { setImmediate } from "node:timers/promises";
 import { MAX_STORED_FOLDER_BYTES, MAX_STORED_FOLDER_ENTRIES } from "#core/model/volumes/stored-folder.ts";
 import { NOTES_FILE } from "#core/volumes/edit-notes.ts";
 import {
@@ -23,6 +24,8 @@ export const UNREAD = "unread";
 
 /** One of them is enough to show that a task has written in a folder. */
 const MAX_OTHER_FILES = 100;
+
+const CHUNK_BYTES = 64 * 1024;
 
 export type FolderFile = ListedFile & Pick<WalkedEntry, "stats">;
 
@@ -111,12 +114,16 @@ async function describe({
     return { content: linkContent(await readlink(location), (bytes) => hash.update(bytes).digest("hex")) };
   if (!stats.isFile()) return { content: UNREAD };
   // A task may have replaced the file with a link or a pipe since it was listed.
-  await using file = await open(location, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
-  if (!(await file.stat()).isFile()) return { content: UNREAD };
-  const buffer = Buffer.allocUnsafe(64 * 1024);
+  const fd = openSync(location, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => closeSync(fd));
+  if (!fstatSync(fd).isFile()) return { content: UNREAD };
+  const buffer = Buffer.allocUnsafe(Math.min(stats.size, CHUNK_BYTES));
   let kind: Pick<ListedFile, "isSqlite"> = {};
   for (let offset = 0; offset < stats.size; offset += buffer.length) {
-    const bytes = buffer.subarray(0, (await file.read(buffer, 0, buffer.length, offset)).bytesRead);
+    // For a small file, the way to another thread takes far longer than the call. A large one lets other work go on.
+    if (offset > 0) await setImmediate();
+    const bytes = buffer.subarray(0, readSync(fd, buffer, 0, buffer.length, offset));
     if (offset === 0) kind = sqliteField(bytes);
     hash.update(bytes);
   }
