@@ -25,6 +25,7 @@ import { measureCompose } from "./services/compose.ts";
 import { measureFunctionRequests } from "./services/function-requests.ts";
 import { measureFunctions } from "./services/functions.ts";
 import { measureLogSearch } from "./services/logs.ts";
+import { measureManyFiles } from "./services/many-files.ts";
 import { measureRebuild } from "./services/rebuild.ts";
 import { measureLightWaking, measureScaling } from "./services/scaling.ts";
 import { measureHealing, measureReplicas } from "./services/services.ts";
@@ -67,6 +68,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   updates: inCluster(measureUpdates),
   light: inCluster(measureLightWaking),
   "sleeping-stacks": inCluster(measureSleepingStacks, 1),
+  "many-files": inCluster(measureManyFiles, 1),
   scaling: inCluster(measureScaling),
   functions: inCluster(measureFunctions),
   "function-requests": inCluster(measureFunctionRequests, 1),

@@ -74,6 +74,11 @@ page, without PHP's OPcache.`,
     method: "The data is random, in ten large and 2,000 small files. Speeds are those of the whole command.",
   },
   {
+    title: "Many files",
+    benchmarks: ["many-files"],
+    method: "The files have one line each, and a folder has 500. The disk cache holds them all.",
+  },
+  {
     title: "Backups",
     benchmarks: ["backups"],
     method:

@@ -1,23 +1,23 @@
 // Measures what the function runtime costs for each request. wrk calls a function that answers "hello", and a container
-// that runs the same file with plain Bun, each at its published port of one host.
+// that runs the same file with plain Bun under `docker run -p`, each at its published port of one host.
 
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Cluster } from "#test/lab/harness/cluster.ts";
+import { type Cluster, waitUntil } from "#test/lab/harness/cluster.ts";
 import { runOrThrow } from "#test/lab/harness/run-command.ts";
-import { LabStack } from "#test/lab/harness/stack.ts";
 import { median, type Row } from "../harness/statistics.ts";
 import { installWrk } from "../network/ingress.ts";
 import { pushBunImage } from "./functions.ts";
 
-const MIN_RATIO = 0.85;
+const MIN_RATIO = 0.9;
 const PORTS = { ours: 8_081, plain: 8_082 } as const;
 /** The samples are short and alternate, so that other load affects both servers equally. */
 const SAMPLES_PER_RUN = 4;
 const SAMPLE_SECONDS = 1;
 /** Lets the compiler optimise the code. */
 const WARM_UP_SECONDS = 4;
+const START_TIMEOUT_MS = 30_000;
 const PROGRAMS = [
   { kind: "a fetch handler", file: "fetch.mjs", code: 'export default { fetch: () => new Response("hello") };' },
   {
@@ -38,15 +38,14 @@ export async function measureFunctionRequests(cluster: Cluster, runs: number): P
       await cluster.coordinator.must(["function", "deploy", file, "--name", "web", "--publish", String(PORTS.ours)], {
         cwd,
       });
-      await new LabStack(cluster, "boxed").mustDeploy({
-        web: {
-          image,
-          entrypoint: ["/bun", `/${file}`],
-          stop_grace_period: "0s",
-          mem_limit: "256m",
-          ports: [`${PORTS.plain}:8080`],
-        },
-      });
+      const [run, ports] = ["docker run -d --name plain --entrypoint /bun", `-p ${PORTS.plain}:8080`];
+      await cluster.lab.on("n1", `docker rm -f plain 2>/dev/null; ${run} ${ports} ${image} /${file}`);
+      await waitUntil("plain Bun answers", START_TIMEOUT_MS, () =>
+        fetch(`http://${cluster.lab.ip("n1")}:${PORTS.plain}/`).then(
+          ({ ok }) => ok,
+          () => false,
+        ),
+      );
       rows.push(await compare(cluster.lab.ip("n1"), kind, runs));
     }
     return rows;
@@ -66,7 +65,7 @@ async function compare(address: string, kind: string, runs: number): Promise<Row
   return {
     what: `a function with ${kind}: requests a second`,
     davit: `${median(rates.ours).toFixed(0)}/s, ${ratio.toFixed(2)} ×`,
-    floor: `plain Bun in a container ${median(rates.plain).toFixed(0)}/s`,
+    floor: `plain Bun under \`docker run -p\` ${median(rates.plain).toFixed(0)}/s`,
     target: `≥ ${MIN_RATIO} ×`,
     holds: ratio >= MIN_RATIO,
   };
