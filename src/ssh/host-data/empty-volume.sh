@@ -17,4 +17,4 @@ if ! users=$(docker ps --all --quiet --filter "volume=$1") || [ -n "$users" ]; t
   echo "a container may have begun to use it" >&2
   exit 1
 fi
-nice -n 19 ionice -c 2 -n 7 rm -rf --one-file-system davit-deleted.*
+nice -n 10 ionice -c 2 -n 7 rm -rf --one-file-system davit-deleted.*
