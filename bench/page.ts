@@ -91,6 +91,12 @@ page, without PHP's OPcache.`,
       "One host with Docker, and an SFTP server. The data is random, and each service has five volumes. A rebuild ends when\nall services are healthy; by hand, none is started. Both install restic. The first backups are measured once.",
   },
   {
+    title: "Moves and backups of many files",
+    benchmarks: ["many-files-backups"],
+    method:
+      "Two nodes and an SFTP server. Each folder has 500 files of a few bytes, and none changes. The copy with tar ends with\na flush. Each small stack has one volume with one file.",
+  },
+  {
     title: "Undoing an update",
     benchmarks: ["undo"],
     method:

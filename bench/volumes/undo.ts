@@ -150,8 +150,8 @@ function writeFiles(lab: Lab, size: string): Promise<string> {
   return lab.on("n1", `cd ${DATA} && head -c ${size} /dev/urandom | split -a 3 -b 100kB && sync -f .`);
 }
 
-function resticByHand(lab: Lab, words: string): Promise<string> {
+export function resticByHand(lab: Lab, words: string, node = "n1"): Promise<string> {
   const ssh = `ssh -i /root/key -o StrictHostKeyChecking=accept-new root@${lab.ip("nas")} -s sftp`;
   const restic = `restic --quiet -o sftp.command='${ssh}' --repo ${repositoryIn(lab)}-by-hand`;
-  return lab.on("n1", `RESTIC_PASSWORD=bench ${restic} ${words}`);
+  return lab.on(node, `RESTIC_PASSWORD=bench ${restic} ${words}`);
 }

@@ -47,22 +47,34 @@ async function interruptionMs(cluster: Cluster): Promise<number> {
   const write = "(while :; do date > /data/log; sleep 0.1; done) >/dev/null 2>&1 &";
   await coordinator.must(["service", "exec", "busy_db", "--", "sh", "-c", write]);
   const openConnection = connect(PORT, lab.ip(from)).on("error", () => undefined);
+  const move = (): Promise<string> =>
+    coordinator.must(["volume", "move", "busy_data", nodes.find((node) => node !== from) ?? ""]);
+  const gapMs = await longestGapMs(cluster, from, PORT, move).finally(() => openConnection.destroy());
+  await coordinator.must(["volume", "prune", "--force", "--yes"]);
+  return gapMs;
+}
+
+/** Returns the longest time between two answers at a node's port, during `work` and shortly after it. */
+export async function longestGapMs(
+  cluster: Cluster,
+  node: string,
+  port: number,
+  work: () => Promise<unknown>,
+): Promise<number> {
   const answersMs = [performance.now()];
   const probe = setInterval(() => {
-    fetchPage(cluster, from, PORT).then(
+    fetchPage(cluster, node, port).then(
       () => answersMs.push(performance.now()),
       () => undefined,
     );
   }, PROBE_INTERVAL_MS);
   try {
-    await coordinator.must(["volume", "move", "busy_data", nodes.find((node) => node !== from) ?? ""]);
+    await work();
     await sleep(2_000);
   } finally {
     clearInterval(probe);
-    openConnection.destroy();
   }
   answersMs.push(performance.now());
-  await coordinator.must(["volume", "prune", "--force", "--yes"]);
   return Math.max(...answersMs.map((atMs, index) => atMs - (answersMs[index - 1] ?? atMs)));
 }
 

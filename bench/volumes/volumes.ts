@@ -19,7 +19,7 @@ const MAX_SECOND_BACKUP_MB = 30;
 const VOLUME = "moved_data";
 const DATA = `/var/lib/docker/volumes/${VOLUME}/_data`;
 /** A scratch directory on the same file system as the volumes. */
-const SCRATCH_DIR = "/var/lib/docker/elsewhere";
+export const SCRATCH_DIR = "/var/lib/docker/elsewhere";
 const FILL_SCRIPT = `cd ${DATA}; head -c ${LARGE_MB}MB /dev/urandom | split -b 100MB - large
 mkdir small; head -c ${SMALL_FILES * SMALL_KB}kB /dev/urandom | split -a 5 -b ${SMALL_KB}kB - small/file; sync -f .`;
 
@@ -66,16 +66,16 @@ async function measureOnce(cluster: Cluster, run: number): Promise<Run> {
   return { byHandMs, moveMs, secondMb };
 }
 
-async function measureMs(work: () => Promise<unknown>): Promise<number> {
+export async function measureMs(work: () => Promise<unknown>): Promise<number> {
   const startedMs = performance.now();
   await work();
   return performance.now() - startedMs;
 }
 
-function copyWithTar(lab: Lab, { from, to }: Hosts): Promise<string> {
+export function copyWithTar(lab: Lab, { from, to }: Hosts, folder = DATA): Promise<string> {
   const ssh = `ssh -i /root/key -o StrictHostKeyChecking=accept-new root@${lab.ip(to)}`;
   const unpack = `mkdir ${SCRATCH_DIR} && tar -x -C ${SCRATCH_DIR} && sync -f ${SCRATCH_DIR}`;
-  return lab.on(from, `tar -c -C ${DATA} . | ${ssh} '${unpack}'`);
+  return lab.on(from, `tar -c -C ${folder} . | ${ssh} '${unpack}'`);
 }
 
 function rowsOf(all: readonly Run[]): readonly Row[] {
