@@ -2,9 +2,11 @@
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
+import { holdMoment } from "#workers/agent/volumes/moment/held-moments.ts";
 import { DATA, OPTIONS, useFakeRestic } from "./fake-restic.ts";
-import { localRestic } from "./local-restic.ts";
+import { localContext, localRepositoryClient, localRestic } from "./local-restic.ts";
 
 const { host, restic, place, backUp, hasForgotten } = useFakeRestic();
 
@@ -136,6 +138,31 @@ test("after a backup, a file that was written meanwhile has a new ctime, so that
   await backUp();
   const [seen, now] = [host.sh(`cat ${DATA}/../seen`).split("|"), attributesOf("top").split("|")];
   expect([now[0], now[1] === seen[1], attributesOf("a/file")]).toEqual([seen[0], false, untouched]);
+});
+
+test("the cluster's backup of a moment also renews the ctime of a file that was written meanwhile", async () => {
+  const script = "echo 2 > top; stat -c %z top > ../seen; until [ ../seen -nt top ]; do touch ../seen; done";
+  const readMoment = async (): Promise<string | undefined> => {
+    const [held, input] = [Promise.withResolvers<void>(), new PassThrough()];
+    const context = { ...localContext(host, []), input, output: async () => held.resolve() };
+    const holding = holdMoment(context, { volumes: ["data"], sharedId: "m1" });
+    await held.promise;
+    const request = {
+      volume: "data",
+      hooks: OPTIONS.hooks,
+      refuseIfEmpty: false,
+      isIndexed: true,
+      momentId: "m1",
+    } as const;
+    const { change } = await localRepositoryClient(host, []).run(place, "createSnapshot", request);
+    input.end();
+    await holding;
+    return change;
+  };
+  expect(await readMoment()).toBeUndefined();
+  writeFileSync(join(host.root, "during-backup"), script);
+  expect(await readMoment()).toContain("top");
+  expect(host.sh(`stat -c %z ${DATA}/top`)).not.toBe(host.sh(`cat ${DATA}/../seen`));
 });
 
 test.each([false, true])("a backup makes restic read unchanged files only on request (%s)", async (readsAllFiles) => {

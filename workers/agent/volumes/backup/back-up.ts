@@ -63,11 +63,12 @@ export async function backUp(restic: Restic, request: SnapshotRequest): Promise<
   await setAsideOutdatedSqliteCopies(path);
   // A backup of the whole cluster has the volumes of images too.
   const outsidePaths = isIndexed ? [] : await findPathsOutsideVolume(host.volumes, volume);
-  let flushedAtMs = Infinity;
+  let [flushedAtMs, isReadInPlace] = [Infinity, false];
   const flushAndCreateSnapshot = async (isBeforeSkipped = false): ReturnType<typeof createSnapshot> => {
     if (refuseIfEmpty && (await isVolumeEmpty(path))) throw new DavitError("conflict", emptyVolumeErrorMessage(volume));
     if (momentId !== undefined) {
-      flushedAtMs = heldViewOf(momentId, volume).flushedAtMs;
+      const view = heldViewOf(momentId, volume);
+      [flushedAtMs, isReadInPlace] = [view.flushedAtMs, view.mountNamespace === undefined];
       return await createSnapshotOfMoment(
         restic,
         path,
@@ -94,7 +95,9 @@ export async function backUp(restic: Restic, request: SnapshotRequest): Promise<
       throw error;
     },
   );
-  const fileCounts = await reviewFiles(path, { previousAtMs, flushedAtMs });
+  // An index needs no counts, and no file of an unchanged volume was written after the flush.
+  const needsReview = !(isIndexed && isReadInPlace && result.change === undefined);
+  const fileCounts = needsReview ? await reviewFiles(path, { previousAtMs, flushedAtMs }) : {};
   await cacheSnapshotSize(restic, result.snapshot, result.bytes);
   if (isIndexed) return { ...result, ...hookMessages };
   const isComplete = (result.readFailure ?? result.change ?? hookMessages.beforeFailure) === undefined;
