@@ -9,7 +9,7 @@ import { linkedGroupOf, stackMomentWarnings } from "#core/backups/moments.ts";
 import { writtenByOf } from "#core/backups/written-by.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
-import type { PlannedData, StackPlan } from "#core/commands/backups/cluster-run-plan.ts";
+import { type PlannedData, RESTICS_PER_NODE, type StackPlan } from "#core/commands/backups/cluster-run-plan.ts";
 import { backupHooksOf } from "#core/commands/volumes/volume-settings.ts";
 import type { ClusterBackup, DataFacts, DataName, SavedData, StackEntry } from "#core/model/cluster/cluster-backup.ts";
 import type { Node } from "#core/model/records.ts";
@@ -28,8 +28,6 @@ import { readerSlotOf } from "../volumes/node-slots.ts";
 import type { ClusterBackupClient } from "./client.ts";
 import { holdOnNodes } from "./stack-moment.ts";
 
-/** Each restic needs about 100 MB of memory. */
-const RESTICS_PER_NODE = 3;
 const MEASUREMENTS_AT_ONCE = 4;
 
 export type StackBackupInput = {

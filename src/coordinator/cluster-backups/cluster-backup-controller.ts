@@ -1,5 +1,6 @@
 // Runs the backups of the whole cluster. A run is stored with the stacks that it has finished, so it continues after a
-// restart. One step runs at a time: a stack, the index, or the daily reading of some stored data.
+// restart. One step runs at a time: a stack, the index, or the daily reading of some stored data. Only small stacks
+// run beside each other.
 
 import type { RunActivity, RunStep } from "#api/backend/cluster-backups.ts";
 import type { ClusterData } from "#core/backups/cluster/data.ts";
@@ -11,6 +12,7 @@ import {
   dataByStack,
   isStillValid,
   MAX_WAIT_MS,
+  mayRunTogether,
   type Obstacle,
   planStack,
   type StackPlan,
@@ -52,7 +54,13 @@ export type ClusterBackupInput = ClusterKeys &
   };
 
 /** What the controller knows of the active run. */
-type ActiveRun = RunRef & { readonly waitingSinceMs: Map<string, number>; isOpen?: true; activity?: RunActivity };
+type ActiveRun = RunRef & {
+  readonly waitingSinceMs: Map<string, number>;
+  /** The stacks that are being backed up, in the order in which they began. */
+  readonly running: Map<string, StackPlan>;
+  isOpen?: true;
+  activity?: RunActivity;
+};
 
 const OPENING: RunStep = { stepKind: "repository", step: "the repository" };
 const INDEX: RunStep = { stepKind: "index", step: "the index" };
@@ -73,7 +81,10 @@ export class ClusterBackupController extends Controller {
 
   get activity(): RunActivity | undefined {
     const active = this.#active;
-    return active?.activity && { ...active.activity, ...this.jobs.progressOf(active.id) };
+    const [stack] = active?.running.keys() ?? [];
+    if (active === undefined || stack === undefined) return active?.activity;
+    const step: RunStep = { stepKind: "stack", step: stack };
+    return { ...step, ...this.jobs.progressOf(jobKeyOf(active, step)) };
   }
 
   protected override async reconcile(): Promise<NextRunMs> {
@@ -86,6 +97,7 @@ export class ClusterBackupController extends Controller {
     if (backup === undefined) return undefined;
     if (backup.run !== undefined) {
       if (!this.jobs.isBusy) this.#startNextStep(backup, backup.run);
+      if (this.#active !== undefined) this.#startSmallStacks(this.#active, backup, backup.run);
       return WAIT_INTERVAL_MS;
     }
     if (isVerificationDue(backup, clock.nowMs())) this.#startVerification(backup);
@@ -101,7 +113,7 @@ export class ClusterBackupController extends Controller {
   #startNextStep(backup: ClusterBackup, { id, finishedStacks }: ClusterBackupRun): void {
     const { queue, worldOf } = this.context;
     const { repository } = backup;
-    const active: ActiveRun = (this.#active ??= { id, repository, waitingSinceMs: new Map() });
+    const active: ActiveRun = (this.#active ??= { id, repository, waitingSinceMs: new Map(), running: new Map() });
     const index = chooseIndexNode(worldOf(queue.state), repository);
     if (index.kind !== "proceed") return void this.#waitOrFail(active, OPENING, index);
     if (active.isOpen !== true)
@@ -113,10 +125,31 @@ export class ClusterBackupController extends Controller {
       const step: RunStep = { stepKind: "stack", step: stack };
       if (this.#waitsForOwnBackup(active, step, data)) continue;
       const plan = planStack(worldOf(queue.state), stack, data, this.#mayWait(active, stack));
-      if (plan.kind === "proceed")
-        return this.#start(active, step, (control) => this.#backUp(active, backup, plan, control), readerSlotsOf(plan));
+      if (plan.kind === "proceed") return this.#startStack(active, backup, plan);
       if (this.#waitOrFail(active, step, plan) === "fail") return;
     }
+  }
+
+  /** Adds stacks to those that are running. A stack that cannot begin is left to `#startNextStep`. */
+  #startSmallStacks(active: ActiveRun, backup: ClusterBackup, { finishedStacks }: ClusterBackupRun): void {
+    const { queue, worldOf } = this.context;
+    const { running } = active;
+    if (running.size === 0 || !mayRunTogether(backup, [...running.values()])) return;
+    for (const [stack, data] of dataByStack(queue.state, backup)) {
+      if (finishedStacks.includes(stack) || running.has(stack)) continue;
+      const plan = planStack(worldOf(queue.state), stack, data, this.#mayWait(active, stack));
+      if (plan.kind === "proceed" && mayRunTogether(backup, [...running.values(), plan]))
+        this.#startStack(active, backup, plan);
+    }
+  }
+
+  #startStack(active: ActiveRun, backup: ClusterBackup, plan: StackPlan): void {
+    const { stack } = plan;
+    const work: Job = (control) => {
+      active.running.set(stack, plan);
+      return this.#backUp(active, backup, plan, control).finally(() => active.running.delete(stack));
+    };
+    this.#start(active, { stepKind: "stack", step: stack }, work, readerSlotsOf(plan));
   }
 
   /** This wait has no limit, because both backups may be due at the same time every night. */
@@ -155,7 +188,13 @@ export class ClusterBackupController extends Controller {
       active.activity = current;
       return work(control);
     };
-    this.jobs.run(active.id, job, { step, slots, isWanted: () => this.#isCurrent(active), policy: POLICY, onFailure });
+    this.jobs.run(jobKeyOf(active, current), job, {
+      step,
+      slots,
+      isWanted: () => this.#isCurrent(active),
+      policy: POLICY,
+      onFailure,
+    });
   }
 
   /** After a stack has failed, the run goes on, unless the others would need minutes to fail in the same way. */
@@ -252,4 +291,8 @@ export class ClusterBackupController extends Controller {
       onFailure: ({ reason }) => record(reason),
     });
   }
+}
+
+function jobKeyOf({ id }: RunRef, { stepKind, step }: RunStep): string {
+  return stepKind === "stack" ? `${id} ${step}` : id;
 }

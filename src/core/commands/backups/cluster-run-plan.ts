@@ -2,7 +2,7 @@
 // the index. Pure.
 
 import { type ClusterData, clusterDataOf, lastingServices, stackOf } from "../../backups/cluster/data.ts";
-import { entriesOf } from "../../backups/cluster/entries.ts";
+import { entriesOf, findSaved } from "../../backups/cluster/entries.ts";
 import { byName } from "../../base/compare.ts";
 import { dataRollbackOf, forbidsTasks } from "../../facts/cluster/data-rollbacks.ts";
 import { describeItem, rebuildOf } from "../../facts/cluster/rebuild.ts";
@@ -21,6 +21,11 @@ import { imageUses } from "../images/images.ts";
 
 /** Most deployments and moves end sooner, and the other stacks wait for the index meanwhile. */
 export const MAX_WAIT_MS = 600_000;
+
+/** Each restic needs about 100 MB of memory, and a connection to the repository. */
+export const RESTICS_PER_NODE = 3;
+/** The backup of such a stack mostly waits for restic to start. Its copies take little space, and its pause is short. */
+const MAX_SMALL_STACK_BYTES = 64 * 1024 * 1024;
 
 export type Obstacle = { readonly kind: "wait" | "fail"; readonly reason: string };
 
@@ -79,6 +84,21 @@ export function planStack(
     }),
     warnings: updates.map(({ name }) => `${name} was being updated, so a rebuild may run its old or its new version`),
   };
+}
+
+/**
+ * Whether these stacks may be backed up at the same time. All must have been small in their last backup, and run no
+ * commands. Together they need no more restics than one stack may use on one node.
+ */
+export function mayRunTogether(
+  backup: Pick<ClusterBackup, "stacks">,
+  plans: readonly Pick<StackPlan, "data">[],
+): boolean {
+  const isSmall = ({ data }: Pick<StackPlan, "data">): boolean =>
+    data.every(({ volume }) => volume?.backup?.before === undefined && volume?.backup?.after === undefined) &&
+    data.reduce((sum, one) => sum + (findSaved(backup, one)?.diskBytes ?? Infinity), 0) <= MAX_SMALL_STACK_BYTES;
+  const restics = plans.reduce((sum, { data }) => sum + Math.max(1, data.length), 0);
+  return restics <= RESTICS_PER_NODE && plans.every(isSmall);
 }
 
 function dataObstacle(world: World, { name, node, nodeId, volume }: ClusterData): Obstacle | undefined {
