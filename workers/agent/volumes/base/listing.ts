@@ -77,8 +77,13 @@ export async function listAndHashFiles(
   ];
   const expression = ["!", "-type", "s", "(", ...actions.flatMap((action) => [",", ...action]).slice(1), ")"];
   const errorPrefix = "cannot list the volume's files";
-  const options = { cwd: path, signal, ignoreError: (line: string) => isHarmlessFileError(line, isVolumeIdle) };
-  const result = await runProgram(["find", ".", ...expression], options);
+  const result = await runProgram(["find", ".", ...expression], {
+    cwd: path,
+    signal,
+    // `%Ts` is the same in every time zone. Without TZ, it checks /etc/localtime for each file, which triples the time.
+    env: { TZ: "UTC0" },
+    ignoreError: (line) => isHarmlessFileError(line, isVolumeIdle),
+  });
   if (result.stderrLines.length > 0 || result.exitCode > 1) throw programError(errorPrefix, result);
   const sort = ["sort", "--zero-terminated", "--buffer-size=32M", `--temporary-directory=${workDir}`];
   if (outputs !== undefined)

@@ -37,7 +37,8 @@ function reserveBytesOf(diskBytes: number): number {
 
 /** Returns the space that a folder occupies. Holes in sparse files do not count, and hard links count once. */
 export async function usedSpace(path: string, signal?: AbortSignal): Promise<DiskSpace> {
-  return { bytes: await usedBytes(path, signal), inodes: await du("--inodes", path, signal) };
+  const [bytes, inodes] = await Promise.all([usedBytes(path, signal), du("--inodes", path, signal)]);
+  return { bytes, inodes };
 }
 
 export function usedBytes(path: string, signal?: AbortSignal): Promise<number> {
