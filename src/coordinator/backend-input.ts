@@ -54,7 +54,7 @@ export type BackendInput = ContextSources & {
   >;
   readonly clusterBackupClient: Pick<ClusterBackupClient, "openMoment">;
   readonly volumeStore: Pick<VolumeStoreClient, "list" | "checkFiles" | "inspectPlaces">;
-  readonly transfers: Pick<VolumeTransferController, "checkMove">;
+  readonly transfers: Pick<VolumeTransferController, "checkMove" | "progressOf">;
   readonly databases: Pick<DatabaseController, "known" | "refresh">;
   readonly backups: Pick<
     VolumeBackupController,

@@ -206,6 +206,7 @@ function volumeCalls(input: BackendInput) {
     checkOldData: (id, ...names) => input.volumes.checkOldData(nodeOf(input, id), ...names),
     knownDatabase: (id, place) => input.databases.known(id, place),
     lookForDatabases: (data) => input.databases.refresh(data),
+    moveProgress: (id) => input.transfers.progressOf(id),
     checkVolumeMove: (transfer) => input.transfers.checkMove(transfer),
     discardStagedImport: (id, volume) =>
       input.volumes.discardStaging(nodeOf(input, id), volume).finally(() => input.stagingCleanup.checkAgain(id)),

@@ -136,6 +136,7 @@ class FakeCluster {
   snapshotsOf: (volume: string) => readonly Snapshot[] = () => [];
   readonly snapshotFiles = new FakeSnapshotFiles();
   progressOfBackups: ReturnType<Backend["backupProgress"]>;
+  progressOfMoves: ReturnType<Backend["moveProgress"]>;
   /** Whether a node's ingress serves the dashboard. */
   dashboardStatusOn: Backend["dashboardStatusOf"] = () => ({ state: "serving" });
   /** The traffic statistics of a node's ingress. */
@@ -388,6 +389,7 @@ class FakeCluster {
       },
       transfers: {
         checkMove: async ({ to, volumeIds }) => this.refuseMove(this.model.state.node.get(to)?.name ?? "", volumeIds),
+        progressOf: () => this.progressOfMoves,
       },
       backups: {
         listSnapshots: async (volume) => this.snapshotsOf(this.model.state.volume.get(volume)?.name ?? ""),

@@ -296,6 +296,7 @@ export interface Backend {
     options: { readonly newSecrets: readonly IncomingSecret[]; readonly signal: AbortSignal },
   ): Promise<readonly Snapshot[]>;
   backupProgress(id: VolumeId): BackupProgress | undefined;
+  moveProgress(id: VolumeId): BackupProgress | undefined;
   readonly clusterBackups: ClusterBackupBackend;
   /** The state of the notification channels, and the latest messages. */
   readonly notifications: NotificationBackend;

@@ -32,6 +32,7 @@ export const BACKEND_VERDICTS = {
   resolveImage: "pass",
   volumeSizes: "pass",
   backupProgress: "pass",
+  moveProgress: "pass",
   continuedOldCopies: "pass",
   missingVolumes: "pass",
   findData: "pass",

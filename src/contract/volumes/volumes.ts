@@ -148,6 +148,8 @@ const volumeSchema = z
         isHeld: z.boolean(),
         /** The jobs and containers of `davit run` that use the volume and must end first. */
         waitsFor: optional(z.array(text).readonly()),
+        /** What the current pass has sent of the volume that it copies. Only in the view of a single volume. */
+        progress: optional(z.object({ doneBytes: z.int(), totalBytes: z.int() })),
         /** Why the last attempt failed. Absent if none has failed. */
         message: optional(text),
         /** How many attempts have failed. Absent if none has. */

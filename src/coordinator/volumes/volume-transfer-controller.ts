@@ -24,11 +24,12 @@ import { ownedStagingNames, unfinishedMovesOf } from "#core/facts/volumes/stagin
 import { transferOf } from "#core/facts/volumes/volume-transfers.ts";
 import type { Node, Volume } from "#core/model/records.ts";
 import { stagingName } from "#core/model/volumes/staging-volume.ts";
+import type { BackupProgress } from "#core/model/volumes/volume-backup.ts";
 import type { UnfinishedMove, VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { State } from "#core/model/world.ts";
 import { dataLeftBy, leftDataError } from "#core/volumes/left-data.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
-import type { FailedAttempt, Retry, RetryPolicy, Slot } from "../controllers/work-queue.ts";
+import type { FailedAttempt, JobControl, Retry, RetryPolicy, Slot } from "../controllers/work-queue.ts";
 import { activateTransfer, type ActivationClient, keepUnfinishedMove } from "./activation.ts";
 import type { VolumeClient } from "./clients/volume-client.ts";
 import { findMissingVolumes, type VolumeStoreClient } from "./clients/volume-store-client.ts";
@@ -36,7 +37,7 @@ import { type NodeSlots, slotsFor } from "./node-slots.ts";
 
 /**
  * Maximum number of copy passes while the services run. Each pass copies the changes made during the previous pass.
- * After a short pass, little is left to copy while the services are stopped.
+ * After a short or an empty pass, little is left to copy while the services are stopped.
  */
 const MAX_PASSES = 4;
 const SHORT_PASS_MS = 5_000;
@@ -93,10 +94,16 @@ export class VolumeTransferController extends Controller {
     return undefined;
   }
 
+  /** Returns how much the current pass of the volume's move has sent, if its node has said so. */
+  progressOf(id: VolumeId): BackupProgress | undefined {
+    const transfer = transferOf(this.context.queue.state, id);
+    return transfer && this.jobs.progressOf(transfer.id);
+  }
+
   /** Only the first stage waits for a slot, because the services are stopped during the later ones. */
   #startStage(transfer: VolumeTransfer, stage: TransferAction): void {
     const { queue } = this.context;
-    this.jobs.run(transfer.id, ({ signal }) => this.#execute(transfer, stage, signal), {
+    this.jobs.run(transfer.id, (control) => this.#execute(transfer, stage, control), {
       step: stage.kind,
       slots: slotsOfMove(queue.state, transfer),
       isUrgent: stage.kind !== "copy",
@@ -144,7 +151,8 @@ export class VolumeTransferController extends Controller {
     else await this.#end(transfer, endReason);
   }
 
-  async #execute(transfer: VolumeTransfer, stage: TransferAction, signal: AbortSignal): Promise<undefined> {
+  async #execute(transfer: VolumeTransfer, stage: TransferAction, control: JobControl): Promise<undefined> {
+    const { signal } = control;
     const { queue, clock, worldOf } = this.context;
     const { client } = this.#input;
     const { state } = queue;
@@ -159,7 +167,7 @@ export class VolumeTransferController extends Controller {
     } else if (stage.kind === "copy") {
       await this.#prepareImages(transfer, to, signal);
       // An import has its data already, and has only waited for a job.
-      if (from !== undefined) await this.#copyWhileRunning(id, from, to, volumes, signal);
+      if (from !== undefined) await this.#copyWhileRunning(id, from, to, volumes, control);
       // Copying may take hours. Meanwhile a service may get another image, or something else may hinder the move.
       await this.#prepareImages(transfer, to, signal);
       const conflict = await this.#conflictOf(transfer);
@@ -169,7 +177,7 @@ export class VolumeTransferController extends Controller {
       // A program such as Redis may write its first file as it stops.
       const refusal = from && (await this.#refusalForLeftData(transfer, from));
       if (refusal !== undefined) return await this.#end(transfer, `${refusal.message}; ${refusal.hint}`);
-      if (from !== undefined) for (const volume of volumes) await client.copy(from, to, volume, true, signal);
+      if (from !== undefined) for (const volume of volumes) await client.copy(from, to, volume, true, { signal });
       const behindBackupIds = from === undefined ? [] : await this.#volumesBehindLastBackup(from, volumes);
       const keptVolumeNames = await activateTransfer(this.#input.store, queue.state, transfer, clock.nowMs());
       await queue.commit(completeTransfer(id, keptVolumeNames, behindBackupIds));
@@ -272,19 +280,20 @@ export class VolumeTransferController extends Controller {
     from: Node,
     to: Node,
     volumes: readonly Volume[],
-    signal: AbortSignal,
+    control: JobControl,
   ): Promise<void> {
     const { queue, clock } = this.context;
     const { client } = this.#input;
     for (let pass = 1; pass <= MAX_PASSES; pass++) {
       const startedMs = clock.bootMs();
+      let hasChanged = false;
       for (const volume of volumes) {
         if (!queue.state.volumeTransfer.has(id)) return;
-        await client.copy(from, to, volume, false, signal);
+        if (await client.copy(from, to, volume, false, control)) hasChanged = true;
       }
       // Always run a second pass. It has to replace the files that the services have changed, so it shows whether the
       // target has enough space for that.
-      if (pass > 1 && clock.bootMs() - startedMs < SHORT_PASS_MS) return;
+      if (pass > 1 && (!hasChanged || clock.bootMs() - startedMs < SHORT_PASS_MS)) return;
     }
   }
 }

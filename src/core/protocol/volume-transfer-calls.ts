@@ -39,6 +39,8 @@ export type ScanResult = {
   readonly hasChanges: boolean;
   /** The space of all files that are to be sent. */
   readonly space: DiskSpace;
+  /** The total size of the regular files among them. An older agent leaves it out. */
+  readonly sizeBytes?: number;
   readonly largestFileBytes: number;
   /** The total size of the holes (the unallocated parts of sparse files) in the files to be sent. */
   readonly holeBytes: number;
@@ -69,7 +71,8 @@ export type ImportedArchive = { readonly replacedFiles: number; readonly isPrevi
 export type TransferOperations = {
   /** Deletes a staging volume, if it exists. */
   discardStaging: { request: { readonly staging: string }; result: null };
-  describeCopy: { request: CopyTarget; result: CopyState };
+  /** With `skipsDigest`, it reads no files. An older agent ignores that field. */
+  describeCopy: { request: CopyTarget & { readonly skipsDigest?: true }; result: CopyState };
   /**
    * Lists the source's files, and selects those that have changed since they were sent to the target. `folderIds`
    * identifies the target's folders that may have received them.
@@ -77,6 +80,7 @@ export type TransferOperations = {
   scanChanges: { request: CopySource & Pick<CopyState, "folderIds">; result: ScanResult };
   /** Checks the free space, and creates the staging volume unless it exists. */
   prepareCopy: { request: CopyTarget & { readonly needed: DiskSpace }; result: { readonly folderId: string } };
+  /** Unless it `isFinal`, the step `update` reports the bytes that it has sent, without a total. */
   sendFiles: { request: CopySource & { readonly step: SendStep; readonly peer: PeerRoute }; result: null };
   receiveFiles: { request: CopyNames & PassOptions & { readonly peer: PeerListener }; result: null };
   /**

@@ -144,7 +144,7 @@ export class HistoryCluster {
         slots: new NodeSlots(),
         store,
         client: {
-          copy: (from, to, volume) => stage("incoming", from, to, volume),
+          copy: (from, to, volume) => stage("incoming", from, to, volume).then(() => true),
           checkMove: done,
           discardStaging: done,
           cleanUpSource: done,

@@ -31,6 +31,8 @@ class Scenario {
   readonly placedAtMs: number[] = [];
   hasStagedData = false;
   copying = Promise.resolve();
+  passMs = 0;
+  hasChanges = true;
   pullImage = (): Promise<void> => Promise.resolve();
   recordedSnapshots = async (): Promise<readonly string[]> => [];
   failing: { check?: Error; copy?: Error; place?: Error } = {};
@@ -68,6 +70,8 @@ class Scenario {
           if (this.failing.copy !== undefined) throw this.failing.copy;
           await call(isLast ? "copy last" : "copy");
           await this.copying;
+          if (this.passMs > 0) await this.clock.sleep(this.passMs);
+          return this.hasChanges;
         },
         discardStaging: async () => void (this.hasStagedData = false),
         cleanUpSource: async () => undefined,
@@ -145,6 +149,16 @@ test("when the last step of a volume move keeps failing, the move is retried wit
     "volume.transfer_failed: move of volume data: an attempt failed and will be retried: the file system is read-only",
     "volume.transfer_ended: move of volume data: given up after 3 failures: the file system is read-only",
   ]);
+});
+
+test.each([
+  [true, 4],
+  [false, 2],
+])("a volume move repeats a long pass only if it has found changes (changes: %s)", async (hasChanges, passes) => {
+  const story = Object.assign(new Scenario([]), { hasChanges, passMs: 6_000 });
+  story.move(story.shop.other);
+  expect(await story.run()).toBe(true);
+  expect(story.done).toEqual([...Array<string>(passes).fill("copy"), "copy last", "place"]);
 });
 
 test("a volume move is abandoned without stopping the service if unrelated data appears on the target node during the copy", async () => {

@@ -92,6 +92,7 @@ export class SimVolumeClients implements VolumeClients {
         return dataOf(disk, name);
       });
       await this.#stage(to, stagingName("incoming", id), writes, from);
+      return true;
     },
     discardStaging: async (node, { id }) => {
       if (!this.#uploads.has(stagingName("incoming", id))) await this.#discard(node, stagingName("incoming", id));

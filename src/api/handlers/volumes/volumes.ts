@@ -31,7 +31,12 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
       const view = volumeView(state, volume);
       const { run } = view.backup ?? {};
       const progress = run?.kind === "backup" ? backend.backupProgress(volume.id) : undefined;
-      return run && progress ? { ...view, backup: { ...view.backup, run: { ...run, progress } } } : view;
+      const sent = backend.moveProgress(volume.id);
+      return {
+        ...view,
+        ...(run && progress && { backup: { ...view.backup, run: { ...run, progress } } }),
+        ...(view.transfer && sent && { transfer: { ...view.transfer, progress: sent } }),
+      };
     },
     "DELETE /v1/volumes/{ref}": async ({ params, query, actor, ifMatch }) => {
       const { id, name, stack, external } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);

@@ -3,9 +3,11 @@
 import { formatDuration } from "#client/units.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { DavitError } from "#core/base/errors.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import { type CliContext, printResult } from "../../base/context.ts";
 import { isDetached, waitForOperation } from "../../base/poll.ts";
 import { withAcceptedVersion, DEFAULT_TIMEOUT_MS, waitUnlessDetached } from "../wait/wait.ts";
+import { ProgressLine } from "./progress-line.ts";
 
 const TRANSFER_END_EVENT_TYPES = ["volume.moved", "volume.imported", "volume.transfer_ended"];
 
@@ -42,14 +44,21 @@ export async function waitForData(
   const inactiveServices = (await client("GET /v1/services"))
     .filter(({ asleep, stopped }) => asleep === true || stopped === true)
     .map((service) => service.name);
+  const progress = new ProgressLine(context);
   const transferred = await waitForOperation(context, {
-    read: () => client("GET /v1/volumes/{ref}", { ref: id }),
+    read: async () => {
+      const volume = await client("GET /v1/volumes/{ref}", { ref: id });
+      const sent = volume.transfer?.progress;
+      progress.show(sent && `${name}: ${formatBytes(sent.doneBytes)} of ${formatBytes(sent.totalBytes)} sent`);
+      return volume;
+    },
+    print: (line) => progress.print(line),
     isDone: ({ transfer }) => transfer === undefined,
     describe: (volume) => describeTransfer(volume, inactiveServices),
     timeoutMs: flags.timeout ?? Infinity,
     operation: "the transfer",
     progressCommand: `\`davit volume inspect ${name}\``,
-  });
+  }).finally(() => progress.show(undefined));
   if (transferred === undefined) return false;
   const { transfer } = transferred;
   if (transfer !== undefined) throw timeoutError(name, transfer, flags.timeout ?? Infinity);

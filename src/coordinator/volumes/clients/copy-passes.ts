@@ -6,7 +6,8 @@
 
 import { DavitError } from "#core/base/errors.ts";
 import type { Node } from "#core/model/records.ts";
-import type { ScanResult, CopyNames, SendStep, DiskSpace } from "#core/protocol/volume-transfer-calls.ts";
+import type { BackupProgress } from "#core/model/volumes/volume-backup.ts";
+import type { CopyState, ScanResult, CopyNames, SendStep, DiskSpace } from "#core/protocol/volume-transfer-calls.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import { installPackages } from "#ssh/install/engine.ts";
 import type { VolumeOperations } from "../../agent-client/volume-operations.ts";
@@ -24,6 +25,8 @@ export type CopyJob = {
   readonly names: CopyNames;
   readonly isReplica: boolean;
   readonly signal?: AbortSignal | undefined;
+  /** Gets the bytes that a pass has sent, of those that have changed. */
+  readonly onProgress?: ((progress: BackupProgress) => void) | undefined;
 };
 
 /** `digest` is a hash of the source's file list at the start of the pass. */
@@ -38,8 +41,16 @@ export async function runPass(transports: CopyTransports, copy: CopyJob, isFinal
   const { from, to, names, isReplica, signal } = copy;
   const scan = (folderIds: readonly string[]): Promise<ScanResult> =>
     call(from, "scanChanges", { ...names, isFinal, folderIds }, { signal });
-  const target = await call(to, "describeCopy", { ...names, isReplica, isFinal }, { signal });
-  let changes = await scan(target.folderIds);
+  const describe = (options?: { readonly skipsDigest: true }): Promise<CopyState> =>
+    call(to, "describeCopy", { ...names, isReplica, isFinal, ...options }, { signal });
+  const found = await describe({ skipsDigest: true });
+  // Both nodes list their files at the same time. An older agent has done that already.
+  const listings = [found.digest === undefined ? describe() : Promise.resolve(found), scan(found.folderIds)] as const;
+  await Promise.allSettled(listings);
+  const target = await listings[0];
+  let changes = await listings[1];
+  // The scan is valid only for the folder that it has compared with.
+  if (target.folderIds.join() !== found.folderIds.join()) throw await invalidateCopy(transports, copy);
   if (!changes.hasChanges && changes.digest === target.digest) return { hasChanged: false, digest: changes.digest };
   if (isFinal && !(changes.hasChanges && changes.isIncremental)) throw await invalidateCopy(transports, copy);
   // The source is unchanged but the copy differs, so something has modified the copy. Send all files again.
@@ -49,8 +60,11 @@ export async function runPass(transports: CopyTransports, copy: CopyJob, isFinal
   const needed = neededSpace(changes, !isReplica && !isTargetEmpty);
   const { folderId } = await call(to, "prepareCopy", { ...names, isReplica, isFinal, needed }, { signal });
   if (!isTargetEmpty) await send(transports, copy, isFinal, { kind: "delete" });
-  const { space, holeBytes } = changes;
-  await send(transports, copy, isFinal, { kind: "update", space, holeBytes });
+  const { space, holeBytes, sizeBytes = 0 } = changes;
+  // Files may grow after the scan.
+  const onProgress = ({ doneBytes }: BackupProgress): void =>
+    copy.onProgress?.({ doneBytes, totalBytes: Math.max(doneBytes, sizeBytes) });
+  await send(transports, { ...copy, onProgress }, isFinal, { kind: "update", space, holeBytes });
   await call(from, "saveListing", { ...names, folderId, keep: target.folderIds }, { signal });
   return { hasChanged: true, digest: changes.digest };
 }
@@ -87,14 +101,15 @@ function neededSpace({ space, largestFileBytes }: ScanResult, isIncrementalMove:
 
 async function send(
   { operations, peerPipe }: CopyTransports,
-  { from, to, names, signal }: CopyJob,
+  { from, to, names, signal, onProgress }: CopyJob,
   isFinal: boolean,
   step: SendStep,
 ): Promise<void> {
   await peerPipe(
     {
       node: from,
-      start: (peer, options) => operations.stream(from, "sendFiles", { ...names, isFinal, step, peer }, options),
+      start: (peer, options) =>
+        operations.stream(from, "sendFiles", { ...names, isFinal, step, peer }, { ...options, onProgress }),
     },
     { node: to, start: (peer, options) => operations.stream(to, "receiveFiles", { ...names, isFinal, peer }, options) },
     signal,

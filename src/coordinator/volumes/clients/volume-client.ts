@@ -9,7 +9,7 @@ import { type ListedFile, MAX_LISTING_BYTES } from "#core/volumes/folder-changes
 import { withholdEndUntilSuccess } from "#core/volumes/tar-validation.ts";
 import { continuedOldCopies, listVolumes, volumeSizes } from "#ssh/host-data/host-volumes.ts";
 import { runToCompletion } from "../../agent-client/volume-operations.ts";
-import { type CopyTransports, runPass, verifyCopy } from "./copy-passes.ts";
+import { type CopyJob, type CopyTransports, runPass, verifyCopy } from "./copy-passes.ts";
 
 export type VolumeClient = {
   /**
@@ -40,9 +40,15 @@ export type VolumeClient = {
   /**
    * Runs one copy pass: the first pass copies everything, and later passes copy only the changes. `isFinalPass` means that
    * nothing writes to the volume any more, so the copy must match the volume exactly. Rejects with `conflict` if a
-   * retry would not help.
+   * retry would not help. Returns false if there was nothing to copy.
    */
-  readonly copy: (from: Node, to: Node, volume: Volume, isFinalPass: boolean, signal?: AbortSignal) => Promise<void>;
+  readonly copy: (
+    from: Node,
+    to: Node,
+    volume: Volume,
+    isFinalPass: boolean,
+    control?: Pick<CopyJob, "signal" | "onProgress">,
+  ) => Promise<boolean>;
   /**
    * Checks both nodes before a move, and rejects with `conflict` if the move would fail. `hasData` returns true if the
    * target node is known to hold this cluster's data for a volume.
@@ -101,10 +107,11 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
         uploads.delete(names.staging);
       }
     },
-    copy: async (from, to, volume, isFinalPass, signal) => {
-      const copy = { from, to, names: volumeAndStagingNames(volume), isReplica: false, signal };
+    copy: async (from, to, volume, isFinalPass, control) => {
+      const copy = { from, to, names: volumeAndStagingNames(volume), isReplica: false, ...control };
       const { hasChanged, digest } = await runPass(input, copy, isFinalPass);
       if (isFinalPass && hasChanged) await verifyCopy(input, copy, digest);
+      return hasChanged;
     },
     checkMove: (from, to, volumes, hasData) => checkMove(input, from, to, volumes, hasData),
     recordedSnapshots: (node, { name }) => operations.call(node, "listRecordedSnapshots", { volume: name }),

@@ -2,6 +2,7 @@
 // change owners and mount a small disk, so they need root.
 
 import { describe, expect, onTestFinished, test } from "vitest";
+import type { BackupProgress } from "#core/model/volumes/volume-backup.ts";
 import { recordSnapshotId } from "#workers/agent/volumes/backup/known-snapshots.ts";
 import { isHarmlessFileError } from "#workers/agent/volumes/base/file-errors.ts";
 import { checkIsPlainFolder } from "#workers/agent/volumes/base/plain-folder.ts";
@@ -10,7 +11,7 @@ import { CONTAINER, contentsOf, COPYING, DATA, INCOMING, mountDisk, useTwoNodes,
 
 const { from, to, input, volumes, replicas, write, failReads, fill } = useTwoNodes();
 
-const copy = (isLast = false): Promise<void> => volumes.copy(from.node, to.node, VOLUME, isLast);
+const copy = (isLast = false): Promise<boolean> => volumes.copy(from.node, to.node, VOLUME, isLast);
 const sync = (): Promise<boolean> => replicas.sync(from.node, to.node, VOLUME, false);
 const activateReplica = (): string =>
   to.sh(`rm -rf ${DATA}; mkdir -p volumes/data; mv ${COPYING} ${DATA}; rm -r volumes/davit-copying-v1`);
@@ -74,6 +75,18 @@ describe("a copy", () => {
     expect(contentsOf(to, COPYING)).toBe(contentsOf(from, DATA));
   });
 
+  test("a pass of a volume move reports what it has sent, and whether there was anything to send", async () => {
+    write("rm small");
+    const reports: BackupProgress[] = [];
+    const onProgress = (progress: BackupProgress): void => void reports.push(progress);
+    const pass = (): Promise<boolean> => volumes.copy(from.node, to.node, VOLUME, false, { onProgress });
+    expect(await pass()).toBe(true);
+    expect(new Set(reports.map(({ totalBytes }) => totalBytes))).toEqual(new Set([100_000]));
+    await pass();
+    reports.length = 0;
+    expect([await pass(), reports]).toEqual([false, []]);
+  });
+
   test("a folder that becomes a link after the files were listed does not bring the node's files into the copy", async () => {
     from.sh("mkdir -p outside; echo foreign > outside/large");
     from.beforeOperation = (name) => {
@@ -129,6 +142,13 @@ describe("a copy", () => {
     await copy();
     await copy(true);
     expect(contentsOf(to, INCOMING)).toBe(contentsOf(from, DATA));
+  });
+
+  test("the last pass of a volume move checks the copy even if the volume has not changed", async () => {
+    await copy();
+    await copy();
+    to.sh(`rm ${INCOMING}/a/large`);
+    await expect(copy(true)).rejects.toThrow("the copy of data on n2 differs from the data on n1");
   });
 
   test("a volume can be moved off a node whose disk is full", async () => {

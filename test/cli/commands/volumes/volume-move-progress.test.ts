@@ -151,6 +151,15 @@ test("while a volume is being moved, the progress output does not describe a ser
   expect(cli.stderr).toContain("shop_data: copying from n1 to n2\n");
 });
 
+test.each([true, false])("`volume move` shows how much it has sent (terminal: %s)", async (isTerminal) => {
+  const { backend, client } = await serveMove();
+  backend.progressOfMoves = { doneBytes: 2 ** 30, totalBytes: 3 * 2 ** 30 };
+  const cli = new Harness({ client, isTerminal });
+  await cli.run("volume", "move", "shop_data", "n2", "--timeout", "15s");
+  const lines = cli.stderr.match(/shop_data: 1(\.0)? GiB of 3(\.0)? GiB sent/g) ?? [];
+  expect(isTerminal ? lines.slice(0, 1) : lines).toHaveLength(1);
+});
+
 test("`volume move` reports an abandoned move, even if a sync of the volume's replica completes right afterwards", async () => {
   const { backend, client } = await serveMove();
   const cli = new Harness({ client });

@@ -62,7 +62,7 @@ export const scanChanges: VolumeOperation<"scanChanges"> = async (context, reque
   return { ...summary, isIncremental: previousListing !== undefined, digest };
 };
 
-type Summary = Pick<ScanResult, "hasChanges" | "space" | "largestFileBytes" | "holeBytes">;
+type Summary = Pick<ScanResult, "hasChanges" | "space" | "sizeBytes" | "largestFileBytes" | "holeBytes">;
 
 /** Appends the changed regular files to `sendList`. */
 async function selectChangedFiles(
@@ -71,7 +71,7 @@ async function selectChangedFiles(
   sendList: string,
   signal: AbortSignal,
 ): Promise<Summary> {
-  const totals = { hasChanges: false, bytes: 0, inodes: 0, largestFileBytes: 0, holeBytes: 0 };
+  const totals = { hasChanges: false, bytes: 0, inodes: 0, sizeBytes: 0, largestFileBytes: 0, holeBytes: 0 };
   const linkedInodes = new Set<string>();
   await using file = await open(sendList, "a");
   const appendToSendList = (records: readonly FileRecord[]): Promise<void> =>
@@ -86,6 +86,7 @@ async function selectChangedFiles(
       totals.inodes += 1;
       totals.bytes += allocatedBytes;
       totals.largestFileBytes = Math.max(totals.largestFileBytes, allocatedBytes);
+      if (isRegular) totals.sizeBytes += sizeBytes;
       if (isRegular) totals.holeBytes += Math.max(0, sizeBytes - allocatedBytes);
     }
     await appendToSendList(records.filter(({ isRegular, links }) => isRegular && links <= 1));

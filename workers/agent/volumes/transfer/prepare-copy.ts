@@ -24,7 +24,7 @@ type CopyRequest = VolumeRequest<"describeCopy">;
 
 export const describeCopy: VolumeOperation<"describeCopy"> = async (context, request) => {
   const folder = (await findStaging(context, request)) ?? (await findReplica(context, request));
-  if (folder === undefined) return { folderIds: [] };
+  if (folder === undefined || request.skipsDigest === true) return { folderIds: folder?.folderIds ?? [] };
   const workDir = `${context.stateDir}/listings/${request.staging}`;
   try {
     // `isVolumeIdle` makes `listAndHashFiles` fail if a file vanishes during the listing.

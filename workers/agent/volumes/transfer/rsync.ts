@@ -15,6 +15,8 @@ import { COPIED_XATTRS } from "./archives.ts";
 
 const RSYNC_MODULE = "staging";
 const SPACE_CHECK_INTERVAL_MS = 100;
+const PROGRESS_INTERVAL_MS = 500;
+const PROGRESS_OPTIONS = ["--info=progress2", "--no-human-readable"];
 /**
  * The exit codes after `rsync` has skipped some files. The sender checks the error messages to decide whether that is a
  * failure. In the last pass of a copy (`isFinal`), a skipped file is always a failure.
@@ -53,10 +55,23 @@ export const sendFiles: VolumeOperation<"sendFiles"> = async (context, request) 
   const { volume, step, peer, isFinal } = request;
   const path = await dataPathOf(context, volume);
   const options = await stepOptions(step, sendListPathOf(await listingsDirOf(context, request)));
+  const output = step.kind === "update" && !isFinal ? progressReader(context) : undefined;
   await withPeerCommand(context, peer, async (command) => {
-    const argv = ["rsync", ...options, `--rsh=${command}`, `${path}/`, `peer::${RSYNC_MODULE}/`];
+    const argv = [
+      "rsync",
+      ...options,
+      ...(output ? PROGRESS_OPTIONS : []),
+      `--rsh=${command}`,
+      `${path}/`,
+      `peer::${RSYNC_MODULE}/`,
+    ];
     const ignoreError = (line: string): boolean => isHarmlessFileError(line, isFinal) || isRsyncSummary(line);
-    const result = await runProgram(argv, { signal: context.signal, ignoreError, untrustedFolders: [path] });
+    const result = await runProgram(argv, {
+      signal: context.signal,
+      ignoreError,
+      untrustedFolders: [path],
+      ...(output && { output }),
+    });
     if (
       result.exitCode === 0 ||
       (PARTIAL_EXIT_CODES.has(result.exitCode) && !isFinal && result.stderrLines.length === 0)
@@ -67,6 +82,18 @@ export const sendFiles: VolumeOperation<"sendFiles"> = async (context, request) 
   });
   return null;
 };
+
+/** rsync prints a line for each file, so most of them are skipped. A chunk may begin or end within a line. */
+function progressReader({ clock, reportProgress }: OperationContext): (bytes: Uint8Array) => void {
+  let nextAtMs = 0;
+  return (bytes) => {
+    if (clock.bootMs() < nextAtMs) return;
+    const [, done] = /^.*\r *(\d+) /s.exec(Buffer.from(bytes).toString("latin1")) ?? [];
+    if (done === undefined) return;
+    nextAtMs = clock.bootMs() + PROGRESS_INTERVAL_MS;
+    reportProgress?.({ doneBytes: Number(done), totalBytes: 0 });
+  };
+}
 
 export const receiveFiles: VolumeOperation<"receiveFiles"> = async (context, { volume, staging, peer }) => {
   const path = await dataPathOf(context, staging);
