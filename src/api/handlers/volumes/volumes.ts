@@ -1,6 +1,7 @@
 // Handles the API endpoints for volumes.
 
 import type * as contract from "#contract/volumes/volumes.ts";
+import type { VolumeId } from "#core/base/ids.ts";
 import { ifUnchanged } from "#core/commands/base/if-match.ts";
 import { findByNameOrId } from "#core/commands/base/resolve.ts";
 import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
@@ -28,15 +29,7 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
     "GET /v1/volumes/{ref}": ({ params }) => {
       const { state } = backend.world();
       const volume = findByNameOrId("volume", state.volume.values(), params.ref);
-      const view = volumeView(state, volume);
-      const { run } = view.backup ?? {};
-      const progress = run?.kind === "backup" ? backend.backupProgress(volume.id) : undefined;
-      const sent = backend.moveProgress(volume.id);
-      return {
-        ...view,
-        ...(run && progress && { backup: { ...view.backup, run: { ...run, progress } } }),
-        ...(view.transfer && sent && { transfer: { ...view.transfer, progress: sent } }),
-      };
+      return withProgress(deps, volume.id, volumeView(state, volume));
     },
     "DELETE /v1/volumes/{ref}": async ({ params, query, actor, ifMatch }) => {
       const { id, name, stack, external } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
@@ -81,5 +74,16 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
     ...volumeDataHandlers(deps),
     ...localPathHandlers(deps),
     "GET /v1/volume-deletions": () => volumeDeletionViews(backend.world()),
+  };
+}
+
+/** Progress is only in the coordinator's memory. */
+function withProgress({ backend }: ApiDependencies, id: VolumeId, view: contract.VolumeView): contract.VolumeView {
+  const { run } = view.backup ?? {};
+  const [read, sent] = [run?.kind === "backup" ? backend.backupProgress(id) : undefined, backend.moveProgress(id)];
+  return {
+    ...view,
+    ...(run && read && { backup: { ...view.backup, run: { ...run, progress: read } } }),
+    ...(view.transfer && sent && { transfer: { ...view.transfer, progress: sent } }),
   };
 }

@@ -69,12 +69,8 @@ export async function backUp(restic: Restic, request: SnapshotRequest): Promise<
     if (momentId !== undefined) {
       const view = heldViewOf(momentId, volume);
       [flushedAtMs, isReadInPlace] = [view.flushedAtMs, view.mountNamespace === undefined];
-      return await createSnapshotOfMoment(
-        restic,
-        path,
-        { readsAllFiles, marks: isIndexed ? writerMarks : [`--tag=${INCOMPLETE_TAG}`, ...writerMarks] },
-        () => heldViewOf(momentId, volume),
-      );
+      const marks = isIndexed ? writerMarks : [`--tag=${INCOMPLETE_TAG}`, ...writerMarks];
+      return await createSnapshotOfMoment(restic, path, { readsAllFiles, marks }, () => heldViewOf(momentId, volume));
     }
     flushedAtMs = await timeBeforeFlush(host.clock);
     // The flush may report errors of other files on the same disk, which must not prevent this backup.
