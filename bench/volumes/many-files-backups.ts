@@ -28,14 +28,14 @@ export async function measureManyFiles(lab: Lab, runs: number): Promise<readonly
   const cluster = await startClusterWithServer(lab);
   try {
     for (const node of cluster.nodes) await lab.copy(lab.identityPath, node, "/root/key");
+    // This comes first, because each restic loads the index of all files in the repository.
+    const stacks = await measureStacks(cluster, runs);
     const stack = new LabStack(cluster, "files");
     await stack.mustDeploy(servicesOf(stack, "v1"), ["data"]);
     await lab.on(await holderOf(cluster), FILL_SCRIPT);
     const moves = await measureMoves(cluster, runs);
-    await turnOnBackups(cluster);
-    const update = await measureUpdates(stack, runs);
-    await stack.remove();
-    return [...moves, update, await measureStacks(cluster, runs)];
+    await cluster.coordinator.must(["backup"], LONG);
+    return [...moves, await measureUpdates(stack, runs), stacks];
   } finally {
     await cluster.down();
   }
@@ -102,14 +102,16 @@ async function measureUpdates(stack: LabStack, runs: number): Promise<Row> {
 
 async function measureStacks(cluster: Cluster, runs: number): Promise<Row> {
   const backUp = (): Promise<string> => cluster.coordinator.must(["backup"], LONG);
+  const deploy = async (at: number): Promise<void> => {
+    const stack = new LabStack(cluster, `small${at}`);
+    const web = { image: stack.image("v1"), entrypoint: WRITE_ONE_FILE, volumes: ["data:/data"] };
+    const { exitCode, stderr } = await stack.deploy({ web }, ["--no-wait-monitor"], ["data"]);
+    if (exitCode !== 0) throw new Error(stderr);
+  };
   const measure = async (first: number, count: number): Promise<readonly number[]> => {
-    for (let at = first; at < count; at++) {
-      const stack = new LabStack(cluster, `small${at}`);
-      const web = { image: stack.image("v1"), entrypoint: WRITE_ONE_FILE, volumes: ["data:/data"] };
-      const { exitCode, stderr } = await stack.deploy({ web }, ["--no-wait-monitor"], ["data"]);
-      if (exitCode !== 0) throw new Error(stderr);
-    }
-    await backUp();
+    for (let at = first; at < count; at += FEW_STACKS)
+      await Promise.all(Array.from({ length: FEW_STACKS }, (_, offset) => deploy(at + offset)));
+    await (first === 0 ? turnOnBackups(cluster) : backUp());
     const times: number[] = [];
     for (let run = 0; run < runs; run++) times.push(await measureMs(backUp));
     return times;
