@@ -36,7 +36,7 @@ import { measureWaking } from "./services/waking.ts";
 import { measureWorker } from "./services/worker.ts";
 import { measureBackups } from "./volumes/backups.ts";
 import { measureClusterBackups } from "./volumes/cluster-backups.ts";
-import { measureManyFiles } from "./volumes/many-files-backups.ts";
+import { measureManyFileBackups } from "./volumes/many-files-backups.ts";
 import { measureUndo } from "./volumes/undo.ts";
 import { measureVolumes } from "./volumes/volumes.ts";
 
@@ -83,7 +83,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   backups: inCluster(measureBackups, 2),
   "cluster-backups": measureClusterBackups,
   undo: measureUndo,
-  "many-files-backups": measureManyFiles,
+  "many-files-backups": measureManyFileBackups,
   restore: inCluster(measureRestore, 10),
 };
 

@@ -24,7 +24,7 @@ const DATA = `/var/lib/docker/volumes/${VOLUME}/_data`;
 const FILL_SCRIPT = `cd ${DATA}; for folder in $(seq ${FOLDERS}); do
 mkdir $folder; seq -f "$folder %g" ${FILES_PER_FOLDER} | split -a 3 -l 1 - $folder/; done; sync -f .`;
 
-export async function measureManyFiles(lab: Lab, runs: number): Promise<readonly Row[]> {
+export async function measureManyFileBackups(lab: Lab, runs: number): Promise<readonly Row[]> {
   const cluster = await startClusterWithServer(lab);
   try {
     for (const node of cluster.nodes) await lab.copy(lab.identityPath, node, "/root/key");
