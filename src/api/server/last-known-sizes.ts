@@ -6,7 +6,7 @@ import type { Clock } from "#ports/clock.ts";
 import { answerWithin } from "../backend/answer-within.ts";
 
 /** A list waits this long for new sizes. If the last ones took longer, it does not wait at all. */
-const PATIENCE_MS = 500;
+const MAX_WAIT_MS = 500;
 
 type Sizes = readonly VolumeSizeView[];
 type Known = { readonly places: string; readonly sizes: Sizes; readonly wasSlow: boolean };
@@ -26,15 +26,15 @@ export class LastKnownSizes {
     const measured = this.#measure(caller, places, measure);
     if (known?.places !== places) return await measured;
     const latest = measured.catch(() => known.sizes);
-    return known.wasSlow ? known.sizes : await answerWithin(this.#clock, PATIENCE_MS, latest, known.sizes);
+    return known.wasSlow ? known.sizes : await answerWithin(this.#clock, MAX_WAIT_MS, latest, known.sizes);
   }
 
   async #measure(caller: string, places: string, measure: () => Promise<Sizes>): Promise<Sizes> {
     const startedMs = this.#clock.nowMs();
     const sizes = await measure();
     const measuredAt = new Date(startedMs).toISOString();
-    const kept = sizes.map(({ isCoveredByCurrentData: _, ...size }) => ({ ...size, measuredAt }));
-    this.#known.set(caller, { places, sizes: kept, wasSlow: this.#clock.nowMs() - startedMs > PATIENCE_MS });
+    const kept = sizes.map(({ isCoveredByCurrentData: _isCovered, ...size }) => ({ ...size, measuredAt }));
+    this.#known.set(caller, { places, sizes: kept, wasSlow: this.#clock.nowMs() - startedMs > MAX_WAIT_MS });
     return sizes;
   }
 }

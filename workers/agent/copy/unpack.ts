@@ -45,7 +45,7 @@ export async function unpack(container: Container, path: string, archive: ByteSt
     const isFolder = entry.header.type === "directory";
     const folderPath = isFolder ? entryPath : posix.dirname(entryPath);
     if (open?.path !== folderPath) {
-      using _previous = open?.folder;
+      open?.folder[Symbol.dispose]();
       open = undefined;
       const folder = openFolder(container.root, folderPath, (parent, name) => {
         const isSent = isFolder && name === posix.basename(entryPath);
