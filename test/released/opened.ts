@@ -120,7 +120,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     volumes: nowhere,
     volumeStore: nowhere,
     clusterBackupClient: nowhere,
-    transfers: nowhere,
+    transfers: { checkMove: unreachable, progressOf: () => undefined },
     backups: nowhere,
     clusterBackups: {
       activity: () => undefined,

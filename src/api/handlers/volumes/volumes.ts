@@ -80,7 +80,8 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
 /** Progress is only in the coordinator's memory. */
 function withProgress({ backend }: ApiDependencies, id: VolumeId, view: contract.VolumeView): contract.VolumeView {
   const { run } = view.backup ?? {};
-  const [read, sent] = [run?.kind === "backup" ? backend.backupProgress(id) : undefined, backend.moveProgress(id)];
+  const read = run?.kind === "backup" ? backend.backupProgress(id) : undefined;
+  const sent = view.transfer && backend.moveProgress(id);
   return {
     ...view,
     ...(run && read && { backup: { ...view.backup, run: { ...run, progress: read } } }),
