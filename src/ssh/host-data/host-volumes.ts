@@ -121,7 +121,9 @@ export async function deleteVolume(shell: HostCommands, request: DeletionRequest
   const { exitCode, stderr } =
     emptied.exitCode === 0 ? await shell.exec(["docker", "volume", "rm", volume], options) : emptied;
   if (exitCode === 0) return true;
-  // A container may have started since the first check.
+  // A container may have started since the first check. If the files were gone by then, it has got a new, empty volume.
+  const isTaken = (await listContainers(shell)).some((container) => hasMounted(container, volume));
+  if (isTaken && emptied.stdout.trim() === "emptied") return true;
   await checkHasNoContainer(shell, volume);
   throw new DavitError("unavailable", lastLine(stderr));
 }

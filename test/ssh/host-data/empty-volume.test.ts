@@ -11,6 +11,7 @@ const ALL = ["_data", "_data/photo", "davit-history.json"];
 test.each([
   ["an unused volume, with what an interrupted run has left", {}, 0, ["_data"]],
   ["a volume that a container has just got", { ps: "echo abc" }, 1, ALL],
+  ["a volume that a container would write to", { ps: "touch _data/new; echo abc" }, 1, ALL],
   ["a volume whose containers are unknown", { ps: "exit 1" }, 1, ALL],
   ["a volume with options or another driver", { isLocal: false }, 0, ALL],
   ["a volume whose folder is a link", { isLink: true }, 0, ALL],

@@ -119,6 +119,17 @@ test.each([
   },
 );
 
+test("files that were deleted before a container took the volume are not reported as kept", async () => {
+  const holders: Record<string, string> = {};
+  const engine = engineOf(new Map([["data", "ours"]]), holders);
+  const exec: HostCommands["exec"] = async (argv) => {
+    if (!argv.includes("davit-empty")) return await engine.exec(argv);
+    holders["data"] = "own";
+    return { exitCode: 0, stdout: "emptied\n", stderr: "" };
+  };
+  expect(await deleteVolume({ ...engine, exec }, { ...DELETE_REQUEST, wasUsed: true })).toBe(true);
+});
+
 test("a user's container that starts just before a deletion is reported as a conflict", async () => {
   const holders: Record<string, string> = {};
   const engine = engineOf(new Map([["data", "ours"]]), holders);
