@@ -142,6 +142,18 @@ test("a command does not give up on a service whose configuration is about to fa
   expect(mayFitSoon({ ...world, presence }, WEB.template, tasks)).toBe(true);
 });
 
+test.each([
+  [10_000, true],
+  [130_000, false],
+])("a command waits two minutes for a Docker that does not answer (%d ms)", (downMs, waits) => {
+  const { cluster, home } = runSite([WEB]);
+  const status = cluster.state.nodeStatus.get(home.id) ?? expect.fail();
+  const { context } = (cluster.running ?? expect.fail()).coordinator;
+  const engine = { reason: "Docker does not answer", sinceMs: context.clock.nowMs() - downMs };
+  const nodeStatus = new Map([...cluster.state.nodeStatus, [home.id, { ...status, conditions: { engine } }] as const]);
+  expect(mayFitSoon(context.worldOf({ ...cluster.state, nodeStatus }), WEB.template, [])).toBe(waits);
+});
+
 test("configuration fails over only after the service's replace_after", () => {
   const { home, settle, countElsewhere } = runSite([{ ...WEB, replaceAfterMs: 120_000 }]);
   home.powerOff();

@@ -6,7 +6,7 @@ import { deepEqual } from "#core/base/canonical.ts";
 import type { ConnectionFailure, DavitError } from "#core/base/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "#core/base/ids.ts";
 import { imagesToKeep } from "#core/commands/images/image-space.ts";
-import { isLost, isOfflineEdgeNode, nodesWithOutdatedRoutes } from "#core/facts/nodes/nodes.ts";
+import { engineDownCondition, isLost, isOfflineEdgeNode, nodesWithOutdatedRoutes } from "#core/facts/nodes/nodes.ts";
 import { siteOf } from "#core/facts/nodes/sites.ts";
 import type { CoordinatorPause } from "#core/lease/acceptance.ts";
 import type { EpochHistory } from "#core/model/nodes/lease.ts";
@@ -181,6 +181,7 @@ export class Coordinator {
       unresponsiveMs: this.#presence.unresponsiveMs,
       steadyContactMs: this.#presence.steadyContactMs,
       fileCheckAgeMs: this.fileCheckTimes.ageMs,
+      engineDownMs: (id) => this.#input.clock.nowMs() - (engineDownCondition(state, id)?.sinceMs ?? -Infinity),
       failoverSuspended: this.#presence.failoverSuspended,
       routesGeneration: this.#input.queue.revision,
       epoch: this.#input.epochHistory.at(-1)?.epoch ?? 0,

@@ -71,6 +71,8 @@ export type World = {
   readonly steadyContactMs: (id: NodeId) => number;
   /** Returns the time since the sent files of a volume were last checked for writes, or Infinity. Absent means 0. */
   readonly fileCheckAgeMs?: (id: VolumeId) => number;
+  /** Returns for how long a node has reported that Docker does not answer, or Infinity. Absent means Infinity. */
+  readonly engineDownMs?: (id: NodeId) => number;
   /** True while more than half of the main site's nodes are not responding. No task is replaced then. */
   readonly failoverSuspended: boolean;
   /** The generation of the newest routes, or 0 if there are none yet. */
