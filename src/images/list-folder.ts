@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 import { DavitError } from "#core/base/errors.ts";
 import type { ImageBlob } from "#core/model/services/image.ts";
-import { trackingOf } from "#core/model/volumes/folder-contents.ts";
+import { FOLDER_ROOT, trackingOf } from "#core/model/volumes/folder-contents.ts";
 import { decodeIndex, type IndexEntry, MAX_INDEX_BYTES } from "#core/model/volumes/stored-folder.ts";
 import {
   decodeNotes,
@@ -19,6 +19,10 @@ import type { BlobStore } from "./blob-store.ts";
 /** Small files share layers of up to this size, which are read at once. */
 const MAX_LOADED_LAYER_BYTES = 8 * 1_048_576;
 
+export type Permissions = { readonly mode: number; readonly uid: number; readonly gid: number };
+/** `permissions` has those of the files and subfolders. */
+export type FolderListing = SentListing & { readonly permissions: ReadonlyMap<string, Permissions> };
+
 type Blobs = Pick<BlobStore, "read" | "readPart">;
 
 /** The first layer is the index. It comes from a user, so it is validated. */
@@ -29,7 +33,7 @@ export async function readIndex(layers: readonly ImageBlob[], store: Blobs): Pro
   return decodeIndex(await join(store.read(index)), layers);
 }
 
-export async function listStoredFolder(layers: readonly ImageBlob[], store: Blobs): Promise<SentListing> {
+export async function listStoredFolder(layers: readonly ImageBlob[], store: Blobs): Promise<FolderListing> {
   const entries = await readIndex(layers, store);
   const files: DeployedFile[] = [
     ...listEntries(
@@ -44,7 +48,11 @@ export async function listStoredFolder(layers: readonly ImageBlob[], store: Blob
       if (path !== NOTES_FILE) files.push({ path, ...(await describe(mode, read())), ...trackingOf(file) });
       else if (sizeBytes <= MAX_NOTES_BYTES) notes = decodeNotes(await join(read()));
     }
-  return { files, notes };
+  const permissions = new Map<string, Permissions>();
+  for (const entry of entries)
+    if (entry.kind !== "link" && ![FOLDER_ROOT, NOTES_FILE].includes(entry.path))
+      permissions.set(entry.path, { mode: entry.mode, uid: entry.uid ?? 0, gid: entry.gid ?? 0 });
+  return { files, notes, permissions };
 }
 
 type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;

@@ -4,6 +4,7 @@
 import { createHash } from "node:crypto";
 import {
   existsSync,
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -17,9 +18,11 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { MAX_LAYERS } from "#core/model/services/image.ts";
 import { decodeIndex, type LocalEntry, type PackedFolder, packFolder } from "#core/model/volumes/stored-folder.ts";
+import { digestOfFiles } from "#core/volumes/folder-changes.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { FOLDER_WAIT_MS, NodeFolders } from "#workers/agent/images/node-folders.ts";
 import { ConfigFetcher } from "#workers/agent/state/config-fetcher.ts";
+import { SentFilesStore } from "#workers/agent/volumes/sent-files/sent-files-store.ts";
 
 const MIB = 1024 * 1024;
 const scratch = mkdtempSync(join(tmpdir(), "stored-folders-"));
@@ -93,6 +96,41 @@ test("a folder with too many files to sync one by one arrives whole, with its mo
   ).toHaveLength(1_200);
   expect(statSync(join(path, "page-7")).mode & 0o777).toBe(0o444);
 }, 60_000);
+
+test("an edit of a writable folder unpacks only what differs, and gives all files their new modes", async () => {
+  const { folders, directory } = await createNode();
+  const database = (rows: string) => file("db", `SQLite format 3\0${rows}`);
+  const versions = [
+    [file("edited", "1"), file("same", "1"), file("private", "1"), database("1")],
+    [file("edited", "2"), file("same", "1"), { ...file("private", "1"), mode: 0o400 }, database("2")],
+  ].map((entries) => packFolder({ stack: "shop", label: "./site" }, entries, hash));
+  const digests: string[] = [];
+  for (const version of versions) {
+    await deliver(folders, version);
+    digests.push(digestOfFiles((await folders.listFiles(version.reference)).files, hash));
+  }
+  const path = join(mkdtempSync(join(directory, "volume-")), "_data");
+  mkdirSync(path);
+  await folders.fillVolume(versions[0]?.reference ?? "", path);
+  const unpacked = new Set<string>();
+  const volume = { name: "site", path, driver: "local", labels: {}, options: {} };
+  const store = new SentFilesStore({ inspect: async () => volume }, { nowMs: () => 0 }, () => ({
+    listFiles: (reference) => folders.listFiles(reference),
+    fillVolume: async (reference, staging, only) => {
+      await folders.fillVolume(reference, staging, only);
+      for (const name of readdirSync(staging)) unpacked.add(name);
+    },
+  }));
+  for (const [index, { reference: image }] of versions.entries()) {
+    const wantedFiles = { digests, digest: digests[index] ?? "", mountPoints: [] };
+    await store.putInPlace([{ ...volume, driverOpts: {}, external: false, mustExist: true, image, wantedFiles }], () =>
+      expect.fail(),
+    );
+  }
+  expect([...unpacked].sort()).toEqual(["db", "edited"]);
+  expect(["edited", "db"].map((name) => readFileSync(join(path, name), "utf8").at(-1))).toEqual(["2", "2"]);
+  expect(["same", "private"].map((name) => statSync(join(path, name)).mode & 0o777)).toEqual([0o444, 0o400]);
+});
 
 test("a node keeps the folders of its tasks and the last used version, sends for a damaged layer again, and removes the rest", async () => {
   const { folders, assigned, clock, directory } = await createNode();

@@ -8,8 +8,8 @@ import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
 import { type ImageBlob, shortReference } from "#core/model/services/image.ts";
 import type { OfferBlobsResponse } from "#core/protocol/image-calls.ts";
-import type { SentListing } from "#core/volumes/edit-notes.ts";
 import type { BlobStore } from "#images/blob-store.ts";
+import type { FolderListing } from "#images/list-folder.ts";
 import type { Clock } from "#ports/clock.ts";
 import { writeDurably } from "../os/disk.ts";
 import { syncDirectory } from "../os/write-folder.ts";
@@ -102,7 +102,7 @@ export class NodeFolders {
     });
   }
 
-  listFiles(reference: string): Promise<SentListing> {
+  listFiles(reference: string): Promise<FolderListing> {
     return this.#queue.run(async () => {
       const { listStoredFolder } = await import("#images/list-folder.ts");
       return await listStoredFolder(this.#records.get(reference)?.layers ?? [], await this.#openStore());

@@ -12,7 +12,7 @@ import { filesByLayer, readIndex } from "#images/list-folder.ts";
 import { forEachConcurrently } from "#images/streams.ts";
 import { syncDirectory } from "../os/write-folder.ts";
 import { flushArgv } from "../volumes/base/flush.ts";
-import { runProgram } from "../volumes/base/program.ts";
+import { runProgramOrThrow } from "../volumes/base/program.ts";
 
 /** The disk commits the syncs of this many files together. */
 const FILES_AT_ONCE = 16;
@@ -56,6 +56,5 @@ export async function unpackFolder(
   }
   for (const entry of entries) if (entry.kind === "link") await symlink(entry.to, join(root, entry.path));
   if (syncsEachFile) return await forEachConcurrently(directories, FILES_AT_ONCE, syncDirectory);
-  const { exitCode, stderrLines } = await runProgram(flushArgv(root));
-  if (exitCode !== 0) throw new Error(`cannot write the files to the disk: ${stderrLines.join(" ")}`);
+  await runProgramOrThrow("cannot write the files to the disk", flushArgv(root));
 }

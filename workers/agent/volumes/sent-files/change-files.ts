@@ -6,16 +6,16 @@ import { type FileHandle, link, mkdir, open, readFile, rename, rmdir, stat, unli
 import { basename, dirname } from "node:path";
 import { DIRECTORY, type ListedFile } from "#core/volumes/folder-changes.ts";
 import { contentsByPath, isFile, type MergeSteps, parentOf, parentsOf } from "#core/volumes/merge-files.ts";
+import type { Permissions } from "#images/list-folder.ts";
 import { syncDirectory } from "../../os/write-folder.ts";
 import type { FolderFile } from "../transfer/list-files.ts";
 import type { SourceFile } from "./saved-files.ts";
 
 const NO_LINK = constants.O_NOFOLLOW | constants.O_NONBLOCK;
+const MODE_BITS = 0o7777;
 const PERMISSION_BITS = 0o777;
 const EXECUTE_BITS = 0o111;
 const OWNER_EXECUTES = 0o100;
-
-type Permissions = Pick<Stats, "uid" | "gid" | "mode">;
 
 export type FileChanges = {
   readonly root: string;
@@ -60,15 +60,15 @@ export async function changeFiles(changes: FileChanges): Promise<void> {
 /** For a volume without writes, whose unchanged files get their new owners and modes too. */
 export async function copyPermissions(
   root: string,
-  staged: readonly FolderFile[],
+  sent: ReadonlyMap<string, Permissions>,
   stored: readonly FolderFile[],
   ofRoot: Permissions | undefined,
 ): Promise<void> {
   const before = statsByPath(stored);
-  for (const { path, stats } of staged) {
-    const { mode, uid, gid } = before.get(path) ?? stats;
-    if (!stats.isSymbolicLink() && (mode !== stats.mode || uid !== stats.uid || gid !== stats.gid))
-      await atPath(root, path, (to) => setPermissions(to, stats));
+  for (const [path, wanted] of sent) {
+    const { mode, uid, gid } = before.get(path) ?? wanted;
+    if (((mode ^ wanted.mode) & MODE_BITS) !== 0 || uid !== wanted.uid || gid !== wanted.gid)
+      await atPath(root, path, (to) => setPermissions(to, wanted));
   }
   if (ofRoot !== undefined) await setPermissions(root, ofRoot);
 }

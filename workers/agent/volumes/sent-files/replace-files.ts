@@ -3,15 +3,9 @@
 
 import { lstat, mkdir, readFile, rm, stat, unlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
 import type { WantedFiles } from "#core/model/volumes/sent-files.ts";
-import {
-  decodeNotes,
-  deployedFilesOf,
-  type EditNotes,
-  MAX_NOTES_BYTES,
-  NOTES_FILE,
-  type SentListing,
-} from "#core/volumes/edit-notes.ts";
+import { decodeNotes, deployedFilesOf, type EditNotes, MAX_NOTES_BYTES, NOTES_FILE } from "#core/volumes/edit-notes.ts";
 import type { ListedFile } from "#core/volumes/folder-changes.ts";
 import {
   ABSENT,
@@ -24,14 +18,15 @@ import {
   replaceableFiles,
 } from "#core/volumes/merge-files.ts";
 import { ifExists } from "#disk/read-file.ts";
+import type { FolderListing } from "#images/list-folder.ts";
 import { type FolderFile, listAround, listFolder } from "../transfer/list-files.ts";
 import { changeFiles, copyPermissions } from "./change-files.ts";
 import { type Journal, readJournal, saveJournal } from "./journal.ts";
 import { hasNewFile, readVolume, withoutStats, withoutStubs } from "./read-volume.ts";
 import { deleteSavedFilesExcept, findSavedFiles, placesFor } from "./saved-files.ts";
 
-/** `unpack` writes at least these paths, or else all, to the staging folder. */
-export type NewFiles = SentListing & { readonly unpack: (only?: ReadonlySet<string>) => Promise<void> };
+/** `unpack` writes at least these paths to the staging folder, in place of those of an earlier call. */
+export type NewFiles = FolderListing & { readonly unpack: (paths: ReadonlySet<string>) => Promise<void> };
 
 /** The new files are complete before the first old one goes. */
 export async function replaceSentFiles(
@@ -68,8 +63,9 @@ async function hasExactly(root: string, wanted: WantedFiles, journal: Journal): 
 
 export async function unpackedAtOnce(staging: string, write: () => Promise<void>): Promise<NewFiles> {
   await write();
-  const files = withoutStats(await Array.fromAsync(listFolder(staging)));
-  return { files, notes: await readNotes(staging), unpack: () => Promise.resolve() };
+  const staged = await Array.fromAsync(listFolder(staging));
+  const permissions = new Map(staged.flatMap(({ path, stats }) => (stats.isSymbolicLink() ? [] : [[path, stats]])));
+  return { files: withoutStats(staged), notes: await readNotes(staging), permissions, unpack: () => Promise.resolve() };
 }
 
 type Place = {
@@ -79,14 +75,18 @@ type Place = {
   readonly journal: Journal;
 };
 
-async function moveIn({ staging, root, wanted, journal }: Place, sent: NewFiles): Promise<void> {
+/** Unpacks only what has changed since the last version, and the paths `also`. */
+async function moveIn(place: Place, sent: NewFiles, also: readonly string[] = []): Promise<void> {
+  const { staging, root, wanted, journal } = place;
   const { mountPoints, digest } = wanted;
   const { notes } = sent;
   const next = deployedFilesOf(sent);
   const saved = await findSavedFiles(root, notes?.kept ?? []);
   const amongWrites = replaceableAmongWrites(journal, next, [...sent.files, ...saved], notes);
   const isWritten = notes !== undefined || (await hasNewFile(root, journal, wanted));
-  await sent.unpack(isWritten ? new Set(amongWrites.flatMap(({ path }) => [...parentsOf(path), path])) : undefined);
+  const expected = [FOLDER_ROOT, ...also, ...amongWrites.map(({ path }) => path)];
+  const unpacked = new Set(expected.flatMap((path) => [...parentsOf(path), path]));
+  await sent.unpack(unpacked);
   const staged = await Array.fromAsync(listFolder(staging));
   const sources = [...staged.map((file) => ({ ...file, location: join(staging, file.path) })), ...saved];
   // Only now, because another task may have written while the new files were unpacked.
@@ -96,6 +96,8 @@ async function moveIn({ staging, root, wanted, journal }: Place, sent: NewFiles)
   const stored = unwritten ?? (await Array.fromAsync(listAround(root, paths)));
   const replaceable = [...known, ...tornFiles(journal, stored, wanted)];
   const steps = mergeFiles({ replaceable, wanted: next.files, stored, mountPoints });
+  // A volume without writes gets all that differs, also a database.
+  if (steps.put.some((path) => !unpacked.has(path))) return await moveIn(place, sent, [...also, ...steps.put]);
   const changed = new Set([...steps.remove, ...steps.put]);
   const lastKept = (journal.files ?? []).filter(({ isKept }) => isKept);
   const saveTo = await placesFor(
@@ -104,7 +106,8 @@ async function moveIn({ staging, root, wanted, journal }: Place, sent: NewFiles)
   );
   await saveJournal(root, withPaths(journal, changed, stored, next.files));
   await changeFiles({ root, sources, stored, steps, saveTo, mountPoints, wanted: next.files, isWritten: !unwritten });
-  if (unwritten) await copyPermissions(root, staged, unwritten, wanted.isFile ? undefined : await stat(staging));
+  if (unwritten)
+    await copyPermissions(root, sent.permissions, unwritten, wanted.isFile ? undefined : await stat(staging));
   const kept = contentsByPath([...lastKept, ...(notes?.kept ?? [])]);
   const files = next.files.map((file) => (kept.get(file.path) === file.content ? { ...file, isKept: true } : file));
   await saveJournal(root, { subject: journal.subject, digest, files, paths: [], before: [] });

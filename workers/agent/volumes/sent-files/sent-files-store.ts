@@ -5,7 +5,7 @@ import { QueuesByKey } from "#core/base/queues-by-key.ts";
 import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
 import type { CheckFilesRequest, CheckFilesResponse } from "#core/protocol/volume-store-calls.ts";
-import type { SentListing } from "#core/volumes/edit-notes.ts";
+import type { FolderListing } from "#images/list-folder.ts";
 import type { Clock } from "#ports/clock.ts";
 import { type EngineVolumes, isInDockerFolder } from "#ports/engine-volumes.ts";
 
@@ -14,7 +14,7 @@ export type WriteFiles = (volume: VolumeAssignment, path: string) => Promise<voi
 
 /** Lets a merge unpack only those files of a large folder that it needs. */
 type StoredFolders = {
-  readonly listFiles: (reference: string) => Promise<SentListing>;
+  readonly listFiles: (reference: string) => Promise<FolderListing>;
   readonly fillVolume: (reference: string, path: string, only?: ReadonlySet<string>) => Promise<void>;
 };
 
