@@ -1,7 +1,7 @@
 // Tests that a walk of a volume stays inside it while a program changes its folders.
 
 import { execFileSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, renameSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
@@ -25,6 +25,23 @@ test.each([
     symlinkSync(join(root, "outside"), join(root, "volume/a"));
   }
   expect(paths).toEqual(expected);
+});
+
+test("a large folder is walked in order, and a subfolder that was swapped meanwhile shows its new time", async () => {
+  const root = mkdtempSync(join(tmpdir(), "davit-walk-"));
+  onTestFinished(() => rmSync(root, { recursive: true }));
+  const names = ["a", "b", "b/new", ...Array.from({ length: 300 }, (_, index) => `file${1_000 + index}`)];
+  for (const folder of ["volume/b", "other"]) mkdirSync(join(root, folder), { recursive: true });
+  for (const name of names.filter((one) => !one.startsWith("b"))) writeFileSync(join(root, "volume", name), "");
+  const entries = [];
+  for await (const entry of walk(join(root, "volume"))) {
+    entries.push(entry);
+    if (entry.path !== "a") continue;
+    writeFileSync(join(root, "other/new"), "");
+    renameSync(join(root, "other"), join(root, "volume/b"));
+  }
+  expect(entries.map(({ path }) => path)).toEqual(names);
+  expect(entries[2]?.latestParentCtimeMs).toBe(statSync(join(root, "volume/b")).ctimeMs);
 });
 
 test("a path of more than 4,096 bytes ends the walk with an error", async () => {

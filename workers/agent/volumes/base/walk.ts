@@ -6,6 +6,8 @@ import { lstat, open, readdir } from "node:fs/promises";
 const FOLDER_FLAGS = constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW;
 /** Linux's limit for a path. It also limits the number of folders that are open at once. */
 const MAX_PATH_BYTES = 4_096;
+/** The way to another thread and back takes far longer than one call, so calls share it. */
+const STATS_AT_ONCE = 128;
 
 export type WalkedEntry = {
   /** Relative to the root. Each character is one byte (latin1). */
@@ -59,20 +61,25 @@ async function sortedNames(opened: string): Promise<readonly string[]> {
 async function* walkFolder(
   location: Buffer,
   folder: string,
-  latestParentCtimeMs: number,
+  latestCtimeAboveMs: number,
   enters: (folder: WalkedEntry) => boolean,
 ): AsyncGenerator<WalkedEntry> {
   if (folder.length > MAX_PATH_BYTES) throw new Error(`a path has more than ${MAX_PATH_BYTES} bytes`);
   await using handle = await ignoreMissingFile(open(location, FOLDER_FLAGS));
   if (handle === undefined) return;
   const opened = `/proc/self/fd/${handle.fd}`;
-  for (const name of await sortedNames(opened)) {
-    const stats = await ignoreMissingFile(lstat(fullPath(opened, name)));
-    if (stats === undefined) continue;
-    const path = folder + name;
-    const entry = { path, location: fullPath(opened, name), stats, latestParentCtimeMs };
-    yield entry;
-    if (stats.isDirectory() && enters(entry))
-      yield* walkFolder(fullPath(opened, name), `${path}/`, Math.max(latestParentCtimeMs, stats.ctimeMs), enters);
-  }
+  // Another folder may have been given this name since its entry was read.
+  const latestParentCtimeMs = folder === "" ? 0 : Math.max(latestCtimeAboveMs, (await handle.stat()).ctimeMs);
+  const entriesOf = async (name: string): Promise<readonly WalkedEntry[]> => {
+    const child = fullPath(opened, name);
+    const stats = await ignoreMissingFile(lstat(child));
+    return stats === undefined ? [] : [{ path: folder + name, location: child, stats, latestParentCtimeMs }];
+  };
+  const names = await sortedNames(opened);
+  for (let start = 0; start < names.length; start += STATS_AT_ONCE)
+    for (const entry of (await Promise.all(names.slice(start, start + STATS_AT_ONCE).map(entriesOf))).flat()) {
+      yield entry;
+      if (entry.stats.isDirectory() && enters(entry))
+        yield* walkFolder(entry.location, `${entry.path}/`, latestParentCtimeMs, enters);
+    }
 }
