@@ -191,6 +191,8 @@ async function planReplacement(
   const before = contentsByPath(stored);
   const changes = local.filter(({ path, content }) => isFile(content) && before.get(path) !== content);
   const findMissed = async (): Promise<string | undefined> => {
+    // This reads only the changed files, and the check for writes reads all.
+    if ((await findMissedPaths(subject, changes)).length === 0) return undefined;
     for (const node of volume.nodes) {
       const { hasWrites, files = [] } = await client("GET /v1/volumes/{ref}/listing", { ref: volume.id, node });
       const missed = hasWrites === true ? missedPathsOf(changes, [files]) : [];
@@ -241,13 +243,7 @@ function planChosen(subject: Subject, chosen: ChosenEdits, isLost = false): Fold
     hashBytes,
   );
   const findMissed = async (): Promise<string | undefined> => {
-    const missed = missedPathsOf(
-      changes,
-      await listOnNodes(
-        subject,
-        changes.map(({ path }) => path),
-      ),
-    );
+    const missed = await findMissedPaths(subject, changes);
     return missed.length === 0 ? undefined : describeMissedEdits(subject, missed);
   };
   return {
@@ -277,6 +273,11 @@ async function listOnNodes(
       (await client("POST /v1/volumes/{ref}/listing", { ref: volume.id, node, body: { paths: [...paths] } })).files,
     );
   return listings;
+}
+
+async function findMissedPaths(subject: Subject, changes: readonly ListedFile[]): Promise<readonly string[]> {
+  const paths = changes.map(({ path }) => path);
+  return missedPathsOf(changes, await listOnNodes(subject, paths));
 }
 
 function missedPathsOf(

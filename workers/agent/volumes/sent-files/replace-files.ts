@@ -83,13 +83,13 @@ async function moveIn(place: Place, sent: NewFiles, also: readonly string[] = []
   const next = deployedFilesOf(sent);
   const saved = await findSavedFiles(root, notes?.kept ?? []);
   const amongWrites = replaceableAmongWrites(journal, next, [...sent.files, ...saved], notes);
-  const isWritten = notes !== undefined || (await hasNewFile(root, journal, wanted));
   const expected = [FOLDER_ROOT, ...also, ...amongWrites.map(({ path }) => path)];
   const unpacked = new Set(expected.flatMap((path) => [...parentsOf(path), path]));
   await sent.unpack(unpacked);
   const staged = await Array.fromAsync(listFolder(staging));
   const sources = [...staged.map((file) => ({ ...file, location: join(staging, file.path) })), ...saved];
   // Only now, because another task may have written while the new files were unpacked.
+  const isWritten = notes !== undefined || (await hasNewFile(root, journal, wanted));
   const unwritten = isWritten ? undefined : await filesIfUnwritten(root, wanted);
   const known = unwritten ? replaceableFiles(withoutStubs(unwritten, wanted), next) : amongWrites;
   const paths = known.map(({ path }) => path);

@@ -15,7 +15,7 @@ import {
   sqliteField,
 } from "#core/volumes/folder-changes.ts";
 import { parentOf, parentsOf } from "#core/volumes/merge-files.ts";
-import type { VolumeOperation } from "../base/operation.ts";
+import type { OperationContext, VolumeOperation } from "../base/operation.ts";
 import { dataPathOf } from "../base/volume-access.ts";
 import { ignoreMissingFile, walk, type WalkedEntry } from "../base/walk.ts";
 
@@ -26,25 +26,28 @@ export const UNREAD = "unread";
 const MAX_OTHER_FILES = 100;
 
 const CHUNK_BYTES = 64 * 1024;
+const LINES_AT_ONCE = 500;
 
 export type FolderFile = ListedFile & Pick<WalkedEntry, "stats">;
 
 export const listFiles: VolumeOperation<"listFiles"> = async (context, { volume }) => {
-  for await (const file of listFolder(await dataPathOf(context, volume))) {
-    context.signal.throwIfAborted();
-    await context.output(lineOf(file));
-  }
-  return null;
+  return await send(context, listFolder(await dataPathOf(context, volume)));
 };
 
 export const listPaths: VolumeOperation<"listPaths"> = async (context, { volume }) => {
   const paths = JSON.parse(Buffer.concat(await Array.fromAsync(context.input)).toString()) as readonly string[];
-  for await (const file of listAround(await dataPathOf(context, volume), paths)) {
-    context.signal.throwIfAborted();
-    await context.output(lineOf(file));
-  }
-  return null;
+  return await send(context, listAround(await dataPathOf(context, volume), paths));
 };
+
+async function send({ signal, output }: OperationContext, files: AsyncIterable<FolderFile>): Promise<null> {
+  const lines: Buffer[] = [];
+  for await (const file of files) {
+    signal.throwIfAborted();
+    if (lines.push(lineOf(file)) === LINES_AT_ONCE) await output(Buffer.concat(lines.splice(0)));
+  }
+  if (lines.length > 0) await output(Buffer.concat(lines));
+  return null;
+}
 
 /**
  * Yields these paths, what is above and below them, and some other entries of each folder that it enters. It reads only
