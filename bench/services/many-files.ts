@@ -58,7 +58,8 @@ async function time(action: () => Promise<unknown>): Promise<number> {
 async function measureLargeVolume(cluster: Cluster, other: ProjectFolder, runs: number): Promise<readonly Row[]> {
   const { lab } = cluster;
   const [list, update, restartsMs] = [newPair(), newPair(), new Array<number>()];
-  const timeUpdate = (value: string): Promise<number> => time(() => other.must(`A=${value} davit deploy`));
+  const timeUpdate = (value: string): Promise<number> =>
+    time(() => other.must(`A=${value} davit deploy --no-wait-monitor`));
   const isDeleting = async (): Promise<boolean> =>
     (await lab.on("n1", "ls -d /var/lib/docker/volumes/big_data/davit-deleted.* 2>/dev/null; true")) !== "";
   const startedAt = (): Promise<string> =>
@@ -127,7 +128,7 @@ async function measureEdit(cluster: Cluster, mount: string, kind: string, runs: 
   for (let run = 0; run < runs; run++) {
     floor.push(await time(() => project.must("davit restart")));
     project.write("site/d7/f3500.txt", `edit ${run}\n`);
-    ours.push(await time(() => project.must("davit deploy --yes")));
+    ours.push(await time(() => project.must("davit deploy --yes --no-wait-monitor")));
     const text = await project.must("davit exec -T web cat /site/d7/f3500.txt");
     if (text !== `edit ${run}`) throw new Error(`the container has "${text}" instead of the edit`);
   }
