@@ -257,18 +257,23 @@ export type StaleData = {
 
 export function switchToStaleDataAction(volume: VolumeView, { ref, description, node }: StaleData): DialogAction {
   const isOldCopy = ref === volume.id && node !== undefined;
-  const otherVolumes = volume.switchesWith?.find((entry) => isOldCopy && entry.node === node)?.volumes ?? [];
+  let otherVolumes: readonly string[] = [];
   return {
     buttonLabel: "Switch back",
     confirmLabel: "Replace the data",
     subject: volume.name,
     effectText: `davit makes ${description} on ${node} the data of ${volume.name}. ${describeRestart(volume)} The current data stays as old data.`,
     isDestructive: true,
-    fields: otherVolumes.length > 0 && (
-      <p class="notice bad">
-        This also takes {otherVolumes.join(", ")} back to the data on {node}.
-      </p>
-    ),
+    loadPlan: async () => {
+      const plan = await callApi("POST /v1/volumes/{ref}/use", { ref, body: isOldCopy ? { node } : {}, dryRun: true });
+      otherVolumes = plan.switchesWith?.flatMap(({ volumes }) => volumes) ?? [];
+      const content = otherVolumes.length > 0 && (
+        <p class="notice bad">
+          This also takes {otherVolumes.join(", ")} back to the data on {node}.
+        </p>
+      );
+      return { content, terms: otherVolumes };
+    },
     run: () => {
       const body = isOldCopy ? { node, otherVolumes } : {};
       return callApi("POST /v1/volumes/{ref}/use", { ref, body });
