@@ -142,6 +142,7 @@ const NO_WRITES_ADVICE =
   "the repository takes no writes, so its disk may be full or its quota reached: give it more space, which even the removal of old backups needs";
 
 const ADVICE: readonly (readonly [RegExp, string])[] = [
+  [/unable to open config file.*(no such file|does not exist)/, "there is no repository at this place"],
   // Version 3 of SFTP has no code for a full disk, so OpenSSH reports a general failure.
   [/Write: .*SSH_FX_FAILURE/, "the repository's disk may be full"],
   [

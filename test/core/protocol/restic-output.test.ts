@@ -19,6 +19,11 @@ test("a missing file of the repository is named, although many errors about rest
   expect(describeResticFailure(damage)).toBe(damage);
 });
 
+test("a missing repository is named in plain words before restic's own", () => {
+  const line = "Fatal: unable to open config file: Lstat: file does not exist";
+  expect(describeResticFailure(line)).toBe(`there is no repository at this place; ${line}`);
+});
+
 test("a failed write over SFTP says that the repository's disk may be full", () => {
   const line = 'Save(<data/4e20b0>) returned error, retrying after 1s: Write: sftp: "Failure" (SSH_FX_FAILURE)';
   expect(describeResticFailure(line)).toBe(`the repository's disk may be full; ${line}`);
