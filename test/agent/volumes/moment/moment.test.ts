@@ -73,6 +73,16 @@ test("a volume that rests is not copied", async () => {
   expect(await changeAfterMoment(":")).toMatchObject({ changed: undefined, hasCopies: undefined });
 });
 
+test("a volume without a change for minutes is not watched, and a change during its reading is still found", async () => {
+  const clock = { ...context.clock, nowMs: () => Date.now() + 120_000, sleep: async () => undefined };
+  const changed = await withMoment({ ...context, clock }, { volumes: ["data"] }, async (capture) => {
+    if (capture.kind !== "held") return expect.fail(capture.reason);
+    write("echo 2 > small");
+    return await capture.moment.views.get("data")?.findChange(context.signal);
+  });
+  expect([questions, changed?.path]).toEqual([0, "./small"]);
+});
+
 test.each(Object.entries(CHANGES))("in a volume that rested, the change is found when %s", async (_, change) => {
   expect((await changeAfterMoment(change, ":")).changed).toBeDefined();
 });

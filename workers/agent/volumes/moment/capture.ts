@@ -28,13 +28,15 @@ import {
   type ListedVolume,
   type PreparedVolume,
 } from "./copy-volume.ts";
-import { describePath, type FileState, listStates } from "./file-states.ts";
+import { describePath, type FileState, lastChangeMs, listStates } from "./file-states.ts";
 import { pause, writersOf } from "./pause.ts";
 import { mountView, type VolumeView } from "./view.ts";
 import { createWorkFolder, removeFolder } from "./work-folder.ts";
 
 /** How long the files of running containers are watched, to find those that are busy. */
 const WATCH_MS = 300;
+/** Writes through a memory map change a file's time only once for each writeback, which Linux does every 30 s. */
+const RESTING_MS = 60_000;
 
 export type Moment = {
   readonly atMs: number;
@@ -92,8 +94,7 @@ async function capture(attempt: Attempt, { volumes: names, earlier, mayPause = t
   const volumes = await afterAll(names.map((name) => listVolume(attempt, name)));
   const flushedAtMs = await timeBeforeFlush(clock);
   for (const { dataPath } of volumes) await runProgramOrThrow("cannot sync the disk", flushArgv(dataPath), { signal });
-  if ((await writersOf(attempt, names)).some(({ state }) => state === "running")) await clock.sleep(WATCH_MS);
-  const changes = await afterAll(volumes.map((volume) => findChangeSince(volume, volume.firstListing, signal)));
+  const changes = earlier === undefined && (await areResting(attempt, volumes)) ? [] : await watch(attempt, volumes);
   if (earlier === undefined && changes.every((change) => change === undefined))
     return { atMs: flushedAtMs, flushedAtMs, views: new Map(volumes.map((one) => [one.name, viewInPlace(one)])) };
   if (!mayPause) {
@@ -112,6 +113,19 @@ async function capture(attempt: Attempt, { volumes: names, earlier, mayPause = t
   const views = new Map<string, VolumeView>();
   for (const volume of copied) views.set(volume.name, cleanup.use(await mountView(volume, signal).catch(interrupt)));
   return { atMs, flushedAtMs, views };
+}
+
+/** Such volumes need no second listing before they are read in place. The one afterwards finds any change. */
+async function areResting({ clock, signal }: Attempt, volumes: readonly ListedVolume[]): Promise<boolean> {
+  const changedAtMs = await afterAll(volumes.map(({ firstListing }) => lastChangeMs(firstListing, signal)));
+  return changedAtMs.every((atMs) => atMs < clock.nowMs() - RESTING_MS);
+}
+
+/** Returns for each volume a file that has changed since its first listing. */
+async function watch(attempt: Attempt, volumes: readonly ListedVolume[]): Promise<readonly (FileState | undefined)[]> {
+  const names = volumes.map(({ name }) => name);
+  if ((await writersOf(attempt, names)).some(({ state }) => state === "running")) await attempt.clock.sleep(WATCH_MS);
+  return await afterAll(volumes.map((volume) => findChangeSince(volume, volume.firstListing, attempt.signal)));
 }
 
 async function listVolume(attempt: Attempt, name: string): Promise<ListedVolume> {

@@ -6,7 +6,13 @@ import { createReadStream } from "node:fs";
 import { dirname } from "node:path";
 import { isHarmlessFileError } from "../base/file-errors.ts";
 import { recordSplitter } from "../base/listing.ts";
-import { programError, type ProgramOptions, runProgram, runProgramOrThrow } from "../base/program.ts";
+import {
+  programError,
+  type ProgramOptions,
+  readProgramOutput,
+  runProgram,
+  runProgramOrThrow,
+} from "../base/program.ts";
 
 export type FileState = {
   /** The whole record. It is equal in two listings if the file has not changed. */
@@ -87,6 +93,11 @@ export async function forEachState(listing: string, visit: (state: FileState) =>
     for (const record of records) visit(parseFileState(record));
   });
   for await (const bytes of createReadStream(listing)) await split(bytes as Buffer);
+}
+
+export async function lastChangeMs(listing: string, signal: AbortSignal): Promise<number> {
+  const last = await readProgramOutput(ERROR_PREFIX, ["tail", "--zero-terminated", "--lines=1", listing], { signal });
+  return parseFileState(last).changedAtMs;
 }
 
 /** Calls `visit` for each record that only one of the listings has. */
