@@ -6,7 +6,7 @@ import type { Clock } from "#ports/clock.ts";
 import { answerWithin } from "../backend/answer-within.ts";
 
 /** A list waits this long for new sizes. If the last ones took longer, it does not wait at all. */
-const MAX_WAIT_MS = 500;
+const MAX_WAIT_MS = 200;
 
 type Sizes = readonly VolumeSizeView[];
 type Known = { readonly places: string; readonly sizes: Sizes; readonly wasSlow: boolean };

@@ -23,7 +23,7 @@ test("a list waits for new sizes while measuring is quick, and not at all once i
   const list = startList();
   expect(await list(1, 100)).toEqual([1, 100, false]);
   expect(await list(2, 100)).toEqual([2, 100, false]);
-  expect(await list(3, 3_000)).toEqual([2, 500, true]);
+  expect(await list(3, 3_000)).toEqual([2, 200, true]);
   expect(await list(4, 100)).toEqual([3, 0, true]);
   expect(await list(5, 100)).toEqual([5, 100, false]);
 });
