@@ -7,6 +7,7 @@ import type { VolumeRequest } from "#core/protocol/volume-operations.ts";
 import type { CopyNames, DeletePreviousOptions, ImportedArchive } from "#core/protocol/volume-transfer-calls.ts";
 import { type ListedFile, MAX_LISTING_BYTES } from "#core/volumes/folder-changes.ts";
 import { withholdEndUntilSuccess } from "#core/volumes/tar-validation.ts";
+import { inLargeChunks } from "#images/streams.ts";
 import { continuedOldCopies, listVolumes, volumeSizes } from "#ssh/host-data/host-volumes.ts";
 import { runToCompletion } from "../../agent-client/volume-operations.ts";
 import { type CopyJob, type CopyTransports, runPass, verifyCopy } from "./copy-passes.ts";
@@ -143,7 +144,7 @@ async function* exportArchive(
     const result = yield* operations.stream(node, "exportArchive", request, { signal });
     if (result !== null) ({ liveReason } = result);
   }
-  yield* withholdEndUntilSuccess(read());
+  yield* withholdEndUntilSuccess(inLargeChunks(read()));
   return liveReason;
 }
 
