@@ -1,16 +1,18 @@
 // Checks that the manual stays short and describes the present. Each rule is also tested with a planted violation.
 
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { isDocument } from "#test/tidy/doc-paths.ts";
-import { sources } from "#test/tidy/sources.ts";
+import { ROOT, sources } from "#test/tidy/sources.ts";
 import packageJson from "../../package.json" with { type: "json" };
 import { corePages, excessWords, longLines, MAX_CORE_WORDS, namedReleases } from "./brevity.ts";
 
 const pages = sources((path) => path === "CHANGELOG.md" || (isDocument(path) && !path.startsWith("test/")));
 const textOf = (path: string): string => pages.find((page) => page.path === path)?.text ?? "";
-const earlierReleases = [...textOf("CHANGELOG.md").matchAll(/^## (\d+\.\d+\.\d+)/gm)]
-  .map(([, version = ""]) => version)
-  .filter((version) => version !== packageJson.version);
+const earlierReleases = readdirSync(join(ROOT, "test/released")).filter(
+  (name) => /^[\d.]+$/.test(name) && name !== packageJson.version,
+);
 /** 121 columns. */
 const LONG = `${"word ".repeat(24)}a`;
 

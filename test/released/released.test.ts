@@ -73,7 +73,9 @@ function codeOf(spec: ServiceSpec | undefined, dataOf: (id: string) => string | 
 }
 
 test("every release in the changelog has recorded data for the compatibility tests", () => {
-  expect(RELEASES.toSorted()).toEqual(CHANGELOG.match(/(?<=^## )[\d.]+$/gm)?.toSorted());
+  const named = CHANGELOG.match(/(?<=^## )[\d.]+$/gm) ?? [];
+  expect(named[0]).toBe(LAST_RELEASE);
+  expect(RELEASES).toEqual(expect.arrayContaining(named));
 });
 
 describe.each(RELEASES)("release %s", (release) => {
