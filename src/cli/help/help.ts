@@ -92,7 +92,7 @@ function argumentsOf(positional: CommandHelp["parameters"]["positional"]): reado
   return [(positional.minimum ?? 0) === 0 ? `[${placeholder}...]` : `${placeholder}...`];
 }
 
-export function argumentRows({ parameters: { positional } }: CommandHelp): readonly Row[] {
+function argumentRows({ parameters: { positional } }: CommandHelp): readonly Row[] {
   if (positional === undefined) return [];
   const parameters = positional.kind === "tuple" ? positional.parameters : [positional.parameter];
   return parameters.map(({ placeholder = "VALUE", brief }) => [placeholder, brief]);

@@ -1,5 +1,5 @@
-// Provides `endpoint()`, which defines an API endpoint. Handlers, the typed client, the OpenAPI document and
-// docs/api.md all derive from this one definition. An endpoint's name is the name of the constant that exports it.
+// Provides `endpoint()`, which defines an API endpoint. Handlers, the typed client and the OpenAPI document all
+// derive from this one definition. An endpoint's name is the name of the constant that exports it.
 
 import { z } from "@hono/zod-openapi";
 
