@@ -53,8 +53,7 @@ that the application reads slowly.`,
     benchmarks: ["ingress", "packets", "routes", "names", "waking", "updates"],
     method: `The ingress is HAProxy 2.6, which davit gives one thread on up to two cores. Traefik 3.7 and Caddy 2.6 have their
 defaults, and the same CPU weight. They take turns on one host, where wrk keeps 32 HTTPS connections to a small function
-for 2 s. An earlier davit, with fewer rules, runs on a second host.
-For service addresses and the published port, client and server share one core.`,
+for 2 s. For service addresses and the published port, client and server share one core.`,
   },
   {
     title: "Sleeping stacks",

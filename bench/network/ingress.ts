@@ -1,17 +1,13 @@
-// Measures a node's ingress with wrk over HTTPS: GET, POST and overload. Traefik and Caddy run on the same host. A second
-// host runs davit 0.4.0, which had fewer rules for each request.
+// Measures a node's ingress with wrk over HTTPS: GET, POST and overload. Traefik and Caddy run on the same host.
 
 import { writeFileSync } from "node:fs";
-import { type Cluster, startCluster, startCoordinator } from "#test/lab/harness/cluster.ts";
+import { startCluster } from "#test/lab/harness/cluster.ts";
 import type { Lab } from "#test/lab/harness/lab.ts";
-import { buildOldVersion } from "#test/lab/harness/old-version.ts";
 import { runOrThrow, runCommand } from "#test/lab/harness/run-command.ts";
 import { formatSamples, median, type Row } from "../harness/statistics.ts";
 import { type Contender, deploySite, HOST, type Proxy, startPeers, takeTurns, untilAnswers, urlOf } from "./peers.ts";
 
-const RELEASE = "0.4.0";
-/** The manual names no earlier release. */
-const RELEASE_LABEL = "commit 6bf10c2a";
+const MIN_RATIO = 2;
 /** Many short samples, because the speed of a shared machine changes within seconds. */
 const ROUNDS_PER_RUN = 3;
 const NORMAL: Load = { clients: 32, seconds: 2, path: "/" };
@@ -22,22 +18,19 @@ const SOURCE = `export default { async fetch(request) {
   return new Response("hello");
 } };`;
 
-type Proxies = Readonly<Record<Contender | "release", Proxy>>;
+type Proxies = Readonly<Record<Contender, Proxy>>;
 type Method = "GET" | "POST";
 type Load = { readonly clients: number; readonly seconds: number; readonly path: string };
 type Sample = { readonly answers: number; readonly errors: number; readonly rate: number };
 
 export async function measureIngress(lab: Lab, runs: number): Promise<readonly Row[]> {
   await installWrk();
-  const releaseBinary = await buildOldVersion(RELEASE);
-  const clusters: Cluster[] = [await startCluster({ lab, nodes: 1 })];
+  const cluster = await startCluster({ lab, nodes: 1 });
   try {
-    await lab.add("n2", "ready");
-    clusters.push(await startCoordinator(lab, ["n2"], [], releaseBinary));
-    for (const { coordinator } of clusters) await deploySite(coordinator, SOURCE);
-    const proxies = { ...(await startPeers(lab, "n1")), release: { address: lab.ip("n2"), port: 443 } };
-    // Warms up both functions.
-    for (const proxy of [proxies.davit, proxies.release]) await runWrk(lab, proxy, "POST", NORMAL);
+    await deploySite(cluster.coordinator, SOURCE);
+    const proxies = await startPeers(lab, "n1");
+    // Warms up the function.
+    await runWrk(lab, proxies.davit, "POST", NORMAL);
     return [
       await measureRate(lab, proxies, "GET", runs),
       await measureRate(lab, proxies, "POST", runs),
@@ -45,7 +38,7 @@ export async function measureIngress(lab: Lab, runs: number): Promise<readonly R
       await measureOverload(lab, proxies, "POST"),
     ];
   } finally {
-    for (const cluster of clusters) await cluster.down();
+    await cluster.down();
   }
 }
 
@@ -57,14 +50,13 @@ async function measureRate(lab: Lab, proxies: Proxies, method: Method, runs: num
   });
   const betterPeer = Math.max(median(rates.Traefik), median(rates.Caddy));
   const format = (samples: readonly number[]): string => formatSamples(samples, "/s");
-  const withRatio = (samples: readonly number[]): string =>
-    `${format(samples)}, ${(median(samples) / betterPeer).toFixed(2)} ×`;
+  const ratio = median(rates.davit) / betterPeer;
   return {
     what: `ingress, ${method}: requests a second`,
-    davit: withRatio(rates.davit),
-    floor: `Traefik ${format(rates.Traefik)}, Caddy ${format(rates.Caddy)}; ${RELEASE_LABEL} ${withRatio(rates.release)}`,
-    target: `≥ ${RELEASE_LABEL}`,
-    holds: median(rates.davit) >= median(rates.release),
+    davit: `${format(rates.davit)}, ${ratio.toFixed(2)} ×`,
+    floor: `Traefik ${format(rates.Traefik)}, Caddy ${format(rates.Caddy)}`,
+    target: `≥ ${MIN_RATIO} ×`,
+    holds: ratio >= MIN_RATIO,
   };
 }
 
