@@ -1,4 +1,4 @@
-// Runs the examples with which the README and the pages on updates, volumes and backups begin, and compares their
+// Runs the examples of the README and of the pages on updates, volumes, backups and moving, and compares their
 // output. The lab's registry stands in for Docker Hub, with Debian's nginx and PostgreSQL.
 
 import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
@@ -6,10 +6,11 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { pushVersions } from "../apps/images.ts";
 import { BINARY, cleanLab } from "../harness/cluster.ts";
+import { condaProgram } from "../harness/conda-programs.ts";
 import { pushOfficialPostgres } from "../harness/images/postgres-image.ts";
 import { testLab } from "../harness/lab.ts";
 import { allowOnlySudoUser, type Laptop, openLaptop } from "../harness/laptop.ts";
-import { matchesScreen, readComposeFile, readExamples } from "./examples.ts";
+import { type Example, matchesScreen, readComposeFile, readExamples } from "./examples.ts";
 import { runBlock } from "./reader-shell.ts";
 import { startSftpServer } from "./sftp-server.ts";
 
@@ -29,13 +30,10 @@ beforeAll(async () => {
   mkdirSync(join(laptop.home, "bin"));
   symlinkSync(BINARY, join(laptop.home, "bin/davit"));
   writeFileSync(join(laptop.home, "backup_key"), `${await startSftpServer(lab)}\n`);
-  const mirror = JSON.stringify({ "registry-mirrors": [`https://${lab.registry}`] });
-  for (const host of HOSTS) {
-    await lab.on(host, `mkdir -p /etc/docker && echo '${mirror}' >/etc/docker/daemon.json && systemctl reload docker`);
-    await lab.on(host, `echo '${lab.ip("nas")} nas.example' >>/etc/hosts`);
-  }
-  const logins = await Promise.all(HOSTS.map((host) => allowOnlySudoUser(lab, host)));
-  await laptop.must(["init", ...logins, "--yes", "--accept-host-key"]);
+  for (const host of HOSTS) await prepareHost(host);
+  const { command } = readExamples(pageOf("README.md")).find(isInit) ?? expect.fail();
+  const { exitCode, screen } = await runCommand(laptop.home, command);
+  if (exitCode !== 0 || !screen.includes("recovery key")) throw new Error(screen);
 });
 afterAll(async () => {
   laptop.close();
@@ -50,9 +48,38 @@ test.each([
   "docs/volume-backups.md",
   "docs/coordinator-backups.md",
   "docs/backup.md",
-])("the examples of %s print what the page shows", async (path) => {
-  const page = readFileSync(join(ROOT, path), "utf8");
-  const { home, agentSocket } = laptop;
+])("the examples of %s print what the page shows", (path) => followPage(pageOf(path)));
+
+test("an application of Docker Compose comes over in place with its data, as docs/moving.md shows", async () => {
+  const page = pageOf("docs/moving.md");
+  await lab.add("n4", "ready");
+  await prepareHost("n4");
+  await lab.on("n4", "mkdir -p /srv/shop /root/.docker/cli-plugins");
+  await lab.copy(await condaProgram("docker-compose"), "n4", "/root/.docker/cli-plugins/docker-compose");
+  writeFileSync(lab.pathOf("n4", "/srv/shop/compose.yaml"), readComposeFile(page) ?? expect.fail());
+  const write = "echo an upload >/uploads/a; echo a film >/media/b; echo an invoice >/invoices/c";
+  await lab.on("n4", "cd /srv/shop && docker volume create media && docker compose up -d");
+  await lab.on("n4", `cd /srv/shop && docker compose exec -T web sh -c '${write}'`);
+  await followPage(page);
+});
+
+async function prepareHost(host: string): Promise<void> {
+  const mirror = JSON.stringify({ "registry-mirrors": [`https://${lab.registry}`] });
+  await lab.on(host, `mkdir -p /etc/docker && echo '${mirror}' >/etc/docker/daemon.json && systemctl reload docker`);
+  await lab.on(host, `echo '${lab.ip("nas")} nas.example' >>/etc/hosts`);
+  await allowOnlySudoUser(lab, host);
+}
+
+function pageOf(path: string): string {
+  return readFileSync(join(ROOT, path), "utf8");
+}
+
+function isInit({ command }: Example): boolean {
+  return command.startsWith("davit init ");
+}
+
+async function followPage(page: string): Promise<void> {
+  const { home } = laptop;
   const cwd = join(home, "shop");
   rmSync(cwd, { recursive: true, force: true });
   mkdirSync(cwd);
@@ -64,13 +91,21 @@ test.each([
       await laptop.must(["stack", "rm", "shop", "--volumes"]);
     });
   }
-  const env = { SSH_AUTH_SOCK: agentSocket, PATH: `${home}/bin:/usr/bin:/bin`, DB_PASSWORD: "for-the-database" };
-  const examples = readExamples(page);
+  const examples = readExamples(page).filter((example) => !isInit(example));
   expect(examples).not.toEqual([]);
   for (const { command, output } of examples) {
-    const { exitCode, screen } = await runBlock({ home, cwd, env, columns: 110 }, command);
-    console.log(`$ ${command}\n${screen}`);
+    const { exitCode, screen } = await runCommand(cwd, command);
     expect.soft(exitCode === 0, `${command}\n${screen}`).toBe(!output.some((line) => line.includes("✗")));
     expect.soft(matchesScreen(output, screen), `${command} has printed:\n${screen}`).toBe(true);
   }
-});
+}
+
+/** The manual's address 10.0.0.11 stands for n1, and so on. */
+async function runCommand(cwd: string, command: string) {
+  const { home, agentSocket } = laptop;
+  const env = { SSH_AUTH_SOCK: agentSocket, PATH: `${home}/bin:/usr/bin:/bin`, DB_PASSWORD: "for-the-database" };
+  const typed = command.replaceAll(/10\.0\.0\.1(\d)/g, (_, number: string) => lab.ip(`n${number}`));
+  const result = await runBlock({ home, cwd, env, columns: 110 }, typed);
+  console.log(`$ ${typed}\n${result.screen}`);
+  return result;
+}
