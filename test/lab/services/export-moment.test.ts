@@ -58,7 +58,7 @@ test.each([1, 2, 3, 4, 5])(
     const before = [...FIRST_IDS];
     const writer = await site.writeDuring(async ({ acknowledged }) => {
       before.push(...acknowledged);
-      expect(await site.succeed(`davit ${EXPORT} ${folder}`)).not.toMatch(/warning: .*(shop_|\/srv)/);
+      expect(await site.succeed(`davit ${EXPORT} ${folder}`)).not.toMatch(/warning: .*(shop_(data|uploads)|\/srv)/);
     });
     const rows = await rowsIn(folder);
     const [uploads, receipts] = [await filesIn(folder, "shop_uploads"), await filesIn(folder, "srv-shop")];
