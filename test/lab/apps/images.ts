@@ -38,6 +38,12 @@ const POSTGRES_15: Image = {
 const IMAGES: Readonly<Record<string, Image>> = {
   base: { layers: ["php", "redis", "mariadb-client"], command: ["sh"] },
   nginx: { layers: ["nginx"], command: ["nginx", "-g", "daemon off;"], ports: ["80/tcp"] },
+  // Like the official image, it has a first page.
+  welcome: {
+    layers: ["nginx"],
+    command: ["sh", "-c", "echo Welcome >/var/www/html/index.html; exec nginx -g 'daemon off;'"],
+    ports: ["80/tcp"],
+  },
   apache: { layers: ["apache"], command: ["apache2", "-DFOREGROUND"], ports: ["80/tcp"] },
   python: { layers: ["python"], command: ["python3"] },
   gunicorn: { layers: ["python"], command: ["gunicorn", "-b", "0.0.0.0:8000", "-w", "2", "app"], ports: ["8000/tcp"] },

@@ -23,7 +23,7 @@ beforeAll(async () => {
   await cleanLab(lab);
   await lab.up(0, "bare");
   await lab.registryUp();
-  await pushVersions(lab, "nginx", "library/nginx", ["1.27-alpine", "1.28-alpine"]);
+  await pushVersions(lab, "welcome", "library/nginx", ["1.27-alpine", "1.28-alpine"]);
   await pushOfficialPostgres(lab);
   await lab.up(HOSTS.length, "ready");
   laptop = await openLaptop(lab);
@@ -65,7 +65,7 @@ test("an application of Docker Compose comes over in place with its data, as doc
 
 async function prepareHost(host: string): Promise<void> {
   const mirror = JSON.stringify({ "registry-mirrors": [`https://${lab.registry}`] });
-  await lab.on(host, `mkdir -p /etc/docker && echo '${mirror}' >/etc/docker/daemon.json && systemctl reload docker`);
+  await lab.on(host, `mkdir -p /etc/docker && echo '${mirror}' >/etc/docker/daemon.json && systemctl restart docker`);
   await lab.on(host, `echo '${lab.ip("nas")} nas.example' >>/etc/hosts`);
   await allowOnlySudoUser(lab, host);
 }
