@@ -76,7 +76,7 @@ test("a rollback shows what it undoes and that 0 replicas stay, and is refused a
   await expectText(dialog, "from version 2 to version 1");
   await setImage(shop, "blog_web", "web:v3");
   await confirm.click();
-  await expectText(dialog, new RegExp(`from version 3 to version 1.*${PLAN_CHANGED}`));
+  await expectText(dialog, new RegExp(`from version 3 to version 2.*${PLAN_CHANGED}`));
   await page.keyboard.press("Escape");
 
   await deployBlog(shop, { web: { image: "web:v3", deploy: { replicas: 0 } }, cache });

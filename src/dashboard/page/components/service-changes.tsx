@@ -140,7 +140,9 @@ export function restart({ id: ref, name }: ServiceView): DialogAction {
   };
 }
 
-export function rollBack({ id: ref, name, version }: ServiceView, to: number): DialogAction {
+/** Without `chosen`, it returns to the version before the one that the plan shows. */
+export function rollBack({ id: ref, name, version }: ServiceView, chosen?: number): DialogAction {
+  let to = chosen ?? 0;
   const renderDetail = (detail: ServiceDetailView): VNode => (
     <>
       <p>
@@ -156,7 +158,11 @@ export function rollBack({ id: ref, name, version }: ServiceView, to: number): D
     buttonLabel: to < version ? "Roll back" : "Switch to it",
     subject: name,
     effectText: "The service's data and its number of replicas stay as they are.",
-    loadPlan: () => loadServicePlan(ref, renderDetail),
+    loadPlan: () =>
+      loadServicePlan(ref, (detail) => {
+        to = chosen ?? detail.previousVersion ?? detail.version;
+        return renderDetail(detail);
+      }),
     run: (_field, { index }) => callApi("POST /v1/services/{ref}/rollback", { ref, body: { to } }, index),
   };
 }
@@ -169,7 +175,7 @@ export function rollBack({ id: ref, name, version }: ServiceView, to: number): D
 export function undoUpdate(service: ServiceView): DialogAction | undefined {
   const { version, previousVersion = version } = service;
   const isUpdating = clusterStore.value?.rollouts.get(service.id)?.isUnderWay === true;
-  return previousVersion < version && !isUpdating ? rollBack(service, previousVersion) : undefined;
+  return previousVersion < version && !isUpdating ? rollBack(service) : undefined;
 }
 
 export function setMaintenance({ id: ref, name }: ServiceView, on: boolean): DialogAction {
