@@ -122,6 +122,18 @@ test.concurrent("a task with data outlasts its failing first checks, but its upd
   expect((await stack.deploy({ db: { ...db, image: stack.image("v2") } }, [], ["data"])).exitCode).toBe(6);
 });
 
+test.concurrent.each([
+  ["n1", ["CMD", "no-such-program"]],
+  ["n2", ["CMD", "no-such-program"]],
+  ["n1", ["CMD-SHELL", "no-such-program"]],
+])("on %s, a first deployment with data fails if the image lacks the program of %j", async (node, check) => {
+  const stack = new LabStack(cluster, `typo${node}${check.join().length}`);
+  const db = { ...WITH_DATA, ...on(node), healthcheck: { test: check, interval: "1s", retries: 1 } };
+  const { exitCode, stderr } = await stack.deploy({ db, web: { ...WEB, ...AFTER_DB } }, [], ["data"]);
+  expect([exitCode, stderr]).toEqual([6, expect.stringContaining("names a program that the image lacks")]);
+  expect(await stack.tasks("db")).toMatchObject([{ attempt: 1, state: "running" }]);
+});
+
 for (const [index, node] of ["n1", "n2"].entries())
   test.concurrent(`on ${node}, checks miss a temporary server, and an image's check delays no traffic`, async () => {
     const stack = new LabStack(cluster, `checks${node}`);

@@ -26,6 +26,7 @@ import {
   isDesiredOrNotTerminated,
   isResizing,
   isDownDuringEngineOutage,
+  lacksCheckProgram,
   PERSISTENT_FAILURE_ATTEMPTS,
   taskName,
 } from "#core/facts/services/tasks.ts";
@@ -518,13 +519,22 @@ function restartLoopOutcome(world: World, { service, version, activeTasks }: Ser
   };
 }
 
-/** Returns a failure if a task of a first deployment has failed, and its restart policy allows no second attempt. */
+/**
+ * Returns a failure if a task of a first deployment has failed, and its restart policy allows no second attempt. Or if
+ * its health check cannot run, because a task with data would wait for that without a deadline.
+ */
 function firstDeploymentFailureOutcome(
   { state }: World,
   { version, activeTasks }: ServiceSummary,
   rollout: Rollout,
 ): Outcome | undefined {
-  if (rollout.fromVersion !== undefined || version.spec.template.restart.condition !== "none") return undefined;
+  if (rollout.fromVersion !== undefined) return undefined;
+  const unchecked = activeTasks.find(({ id }) => lacksCheckProgram(state.taskStatus.get(id)));
+  if (unchecked !== undefined) {
+    const message = `${taskName(unchecked, state)}: its health check names a program that the image lacks`;
+    return { state: "converging", done: true, ok: false, message };
+  }
+  if (version.spec.template.restart.condition !== "none") return undefined;
   const task = activeTasks.find(({ id }) => {
     const status = state.taskStatus.get(id);
     return status?.exhausted === true && status.state !== "complete";

@@ -130,6 +130,13 @@ export function isOverdue(status: TaskStatus | undefined): boolean {
   return status?.state === "running" && status.healthy === undefined && status.probeAnswer !== undefined;
 }
 
+/** The words are those of runc, crun and the shells. Waiting does not help such a check. */
+export function lacksCheckProgram(status: TaskStatus | undefined): boolean {
+  return (
+    isOverdue(status) && /executable file .*not found|sh: .*: (command )?not found$/m.test(status?.probeAnswer ?? "")
+  );
+}
+
 /**
  * Returns why the task's last attempt ended, until the next attempt runs. For a running task, the only possible cause is
  * a failing health check.
