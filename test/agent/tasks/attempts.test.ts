@@ -305,6 +305,16 @@ describe("a Docker that answers too slowly", () => {
     },
   );
 
+  test("is asked once a second if it fails at once, and no attempt reuses the last answer", async () => {
+    const world = await new AgentWorld().start();
+    let calls = 0;
+    const inspectVolume = () => (calls++, Promise.reject(new EngineError("timeout", "no answer within 30 s")));
+    Object.assign(world.engine, { inspectVolume });
+    await world.assign(taskAssignmentOf(1, { volumes: [volume] }));
+    await world.clock.advance(9_500);
+    expect([calls, world.status(1)?.attempt]).toEqual([10, 10]);
+  });
+
   test("restarts a container that has died meanwhile as soon as it answers again", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1));

@@ -17,6 +17,10 @@ test.each([952_607_112, 952_607_234, 952_607_160, 952_607_162])(
   },
 );
 
+test("an agent whose Docker has not answered does not spin (seed 13)", () => {
+  expect(violationsOf(13, 13, "stacks")).toEqual([]);
+});
+
 test.each([1_261_379_934, 1_261_379_849])(
   "a deployment does not succeed while a changed service has no working task, or still an old one (seed %i)",
   (seed) => {

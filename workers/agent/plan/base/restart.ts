@@ -20,8 +20,13 @@ export type EndedAttempt = {
   readonly succeeded: boolean;
   /** True if the host or Docker ended the attempt. It does not count as a failure and is retried without delay. */
   readonly interrupted: boolean;
+  /** Docker did not answer before the container ran. */
+  readonly isUnanswered?: boolean;
   readonly nowMs: number;
 };
+
+/** An attempt at the same moment would take Docker's last failure for its own, without asking again. */
+const UNANSWERED_DELAY_MS = 1_000;
 
 export type RetryDecision =
   | { readonly retryAtMs: number; readonly quickExitsInARow: number }
@@ -33,7 +38,7 @@ export function decideRetry(run: TaskRun, attempt: EndedAttempt): RetryDecision 
   if (attempt.succeeded && (attempt.runsOnce || policy.condition === "on-failure"))
     return { isLastAttempt: true, reason: "" };
   if (attempt.interrupted && !(attempt.runsOnce && policy.condition === "none"))
-    return { retryAtMs: nowMs, quickExitsInARow: 0 };
+    return { retryAtMs: nowMs + (attempt.isUnanswered ? UNANSWERED_DELAY_MS : 0), quickExitsInARow: 0 };
   if (policy.condition === "none")
     return { isLastAttempt: true, reason: attempt.succeeded ? "" : "it gets no further attempt" };
   // A time in the future is from before the clock was set back, as at the boot of a device without a battery.

@@ -94,12 +94,14 @@ export type AttemptEnd = {
  */
 export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: AttemptEnd, nowMs: number): TaskRun {
   const succeeded = end.state === "complete";
+  const isUnanswered = end.state === "rejected" && end.interrupted;
   const decision = decideRetry(run, {
     policy: assignment.restart,
     // A job whose container Docker was too slow to create has not run.
-    runsOnce: (assignment.isJob && !(end.state === "rejected" && end.interrupted)) || end.changes?.isDone === true,
+    runsOnce: (assignment.isJob && !isUnanswered) || end.changes?.isDone === true,
     succeeded,
     interrupted: end.interrupted,
+    isUnanswered,
     nowMs,
   });
   const {
