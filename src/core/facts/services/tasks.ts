@@ -11,6 +11,7 @@ import type { Service, ServiceVersion, Task, TaskState, TaskStatus } from "../..
 import type { TaskTemplate } from "../../model/services/service-spec.ts";
 import { type State, versionKey, type World } from "../../model/world.ts";
 import { engineDownCondition, isLost } from "../nodes/nodes.ts";
+import { isProgramMissing } from "./docker-errors.ts";
 import { isKeptRunning } from "./restarts.ts";
 import { SERVER_ERROR_STATUS } from "./served-ports.ts";
 
@@ -130,11 +131,9 @@ export function isOverdue(status: TaskStatus | undefined): boolean {
   return status?.state === "running" && status.healthy === undefined && status.probeAnswer !== undefined;
 }
 
-/** The words are those of runc, crun and the shells. Waiting does not help such a check. */
+/** Waiting does not help such a check. */
 export function lacksCheckProgram(status: TaskStatus | undefined): boolean {
-  return (
-    isOverdue(status) && /executable file .*not found|sh: .*: (command )?not found$/m.test(status?.probeAnswer ?? "")
-  );
+  return isOverdue(status) && isProgramMissing(status?.probeAnswer ?? "");
 }
 
 /**
