@@ -48,7 +48,7 @@ test.each([
   "docs/volume-backups.md",
   "docs/coordinator-backups.md",
   "docs/backup.md",
-])("the examples of %s print what the page shows", (path) => followPage(pageOf(path)));
+])("the examples of %s print what the page shows", (path) => expectAsPrinted(pageOf(path)));
 
 test("an application of Docker Compose comes over in place with its data, as docs/moving.md shows", async () => {
   const page = pageOf("docs/moving.md");
@@ -60,7 +60,7 @@ test("an application of Docker Compose comes over in place with its data, as doc
   const write = "echo an upload >/uploads/a; echo a film >/media/b; echo an invoice >/invoices/c";
   await lab.on("n4", "cd /srv/shop && docker volume create media && docker compose up -d");
   await lab.on("n4", `cd /srv/shop && docker compose exec -T web sh -c '${write}'`);
-  await followPage(page);
+  await expectAsPrinted(page);
 });
 
 async function prepareHost(host: string): Promise<void> {
@@ -78,7 +78,7 @@ function isInit({ command }: Example): boolean {
   return command.startsWith("davit init ");
 }
 
-async function followPage(page: string): Promise<void> {
+async function expectAsPrinted(page: string): Promise<void> {
   const { home } = laptop;
   const cwd = join(home, "shop");
   rmSync(cwd, { recursive: true, force: true });
