@@ -7,7 +7,13 @@ import type { Result, Results } from "./results.ts";
 const BEGIN = "<!-- generated from bench/results: npx bun --bun run vitest run test/manual -u -->";
 const END = "<!-- end of the generated part -->";
 
-type Section = { readonly title: string; readonly benchmarks: readonly string[]; readonly method: string };
+type Section = {
+  readonly title: string;
+  readonly benchmarks: readonly string[];
+  readonly method: string;
+  /** Matches the rows that measure the same thing as another row, or only explain one. */
+  readonly omits?: RegExp;
+};
 
 export const SECTIONS: readonly Section[] = [
   {
@@ -22,6 +28,7 @@ export const SECTIONS: readonly Section[] = [
     title: "With a standby",
     benchmarks: ["takeover", "standby"],
     method: "Three hosts. Swarm has its default settings.",
+    omits: /^its commit alone/,
   },
   {
     title: "From a developer's machine",
@@ -37,8 +44,8 @@ for 9 s.`,
   {
     title: "Hosts and tasks",
     benchmarks: ["init", "joins", "replicas", "rollouts", "worker", "healing", "restore"],
-    method: `Processor times are those of the 30 replicas, beside those of the engines alone. In an update, davit also waits for
-each new task to accept a connection, for all nodes to change their rules, and for each old task's connections to end.`,
+    method: "Three hosts, and ten for the restore. A bare host has no Docker.",
+    omits: /^(30 replicas|processor time|rolling update|a host loses power)/,
   },
   {
     title: "Visitors",
@@ -47,6 +54,7 @@ each new task to accept a connection, for all nodes to change their rules, and f
 Traefik 3.7 and Caddy 2.6 have their defaults, and take turns with the ingress in front of one function. The factor is
 davit's speed divided by that of the faster peer. The page waits [behind an upload](network.md#the-ingress-in-detail)
 that the application reads slowly.`,
+    omits: /^HAProxy 2\.6/,
   },
   {
     title: "Network",
@@ -106,6 +114,7 @@ page, without PHP's OPcache.`,
     benchmarks: ["memory", "idle", "idle-ten"],
     method:
       "The single host serves one site. In the other rows, each run lasts 100 s, and memory is resident memory.\nMore than half of it is pages of the program's file.",
+    omits: /\b3 nodes/,
   },
   {
     title: "Edge nodes",
@@ -126,7 +135,7 @@ export function renderPage(page: string, results: Results): string {
   const [before, after] = [page.split(BEGIN), page.split(END)];
   if (before.length !== 2 || after.length !== 2) throw new Error(`the page must have the lines ${BEGIN} and ${END}`);
   const sections = SECTIONS.map((section) => renderSection(section, results));
-  return `${before[0]}${[BEGIN, renderOrigins(results), ...sections, END].join("\n\n")}${after[1]}`;
+  return `${before[0]}${[BEGIN, renderOrigins(results), renderGoals(results), ...sections, END].join("\n\n")}${after[1]}`;
 }
 
 /** Says once which commit and machine the figures are from. If they differ, it names the benchmarks of each. */
@@ -144,7 +153,7 @@ function renderOrigins(results: Results): string {
   return renderTable(["measured at", "benchmarks"], rows.toSorted());
 }
 
-function renderSection({ title, benchmarks, method }: Section, results: Results): string {
+function renderSection({ title, benchmarks, method, omits }: Section, results: Results): string {
   const measured = benchmarks.flatMap((name) => {
     const result = results.get(name);
     return result === undefined ? [] : { name, ...result };
@@ -153,14 +162,14 @@ function renderSection({ title, benchmarks, method }: Section, results: Results)
     ([runs, group]) => `    npm run bench -- ${group.map(({ name }) => name).join(" ")} --runs ${runs}`,
   );
   const rows = measured.flatMap((result) =>
-    (result.name === "limits" ? countMet(result.rows) : result.rows).map(cellsOf),
+    (result.name === "limits" ? countMet(result.rows) : result.rows)
+      .filter(({ what }) => omits?.test(what) !== true)
+      .map(({ what, davit, floor = "" }) => [what, davit, floor]),
   );
   const missing = benchmarks.filter((name) => !results.has(name)).map((name) => `\`${name}\``);
   return [
     `## ${title}`,
-    ...(rows.length === 0
-      ? []
-      : [commands.join("\n"), method, renderTable(["", "davit", "compared with", "our goal"], rows)]),
+    ...(rows.length === 0 ? [] : [commands.join("\n"), method, renderTable(["", "davit", "compared with"], rows)]),
     ...(missing.length === 0 ? [] : [`Not measured: ${missing.join(", ")}.`]),
   ].join("\n\n");
 }
@@ -172,8 +181,10 @@ function countMet(rows: readonly Row[]): readonly Row[] {
   return [{ what: "inputs near or past the limits", davit, target: "all", holds: missed.length === 0 }, ...missed];
 }
 
-function cellsOf({ what, davit, floor = "", target, holds }: Row): readonly string[] {
-  return [what, davit, floor, holds ? target : `**missed:** ${target}`];
+function renderGoals(results: Results): string {
+  const goals = [...results.values()].flatMap(({ rows }) => rows.filter(({ target }) => target !== ""));
+  const missed = goals.filter(({ holds }) => !holds).length;
+  return `davit misses ${missed} of the ${goals.length} goals that the project has set for itself. \`bench/results\` has each of them.`;
 }
 
 function renderTable(head: readonly string[], rows: readonly (readonly string[])[]): string {

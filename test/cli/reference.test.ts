@@ -44,14 +44,13 @@ const commands = visibleCommands();
 test("docs/cli.md matches the current commands, flags and exit codes", async () => {
   const [handwritten = ""] = readFileSync(PAGE, "utf8").split(MARKER);
   const described = commands.filter(({ name }) => !SYNONYMS.has(name));
-  const groups = Map.groupBy(described, ({ name }) => name.split(" ")[0]);
   const parts = [
     handwritten + MARKER,
     "## Exit codes",
     table(["code", "meaning"], EXIT_MEANINGS),
     "`exec` and `run` end with the exit code of the command that they ran.",
     "## Commands",
-    ...[...groups].flatMap(([group, entries]) => [`### davit ${group}`, codeBlock(entries.map(describe).join("\n\n"))]),
+    codeBlock(described.map(describe).join("\n\n")),
     "## Synonyms",
     table(["command", "does the job of", "its flags"], commands.flatMap(synonymRow)),
   ];

@@ -22,11 +22,12 @@ test("the page of figures has a place for every benchmark", () => {
   expect(SECTIONS.flatMap(({ benchmarks }) => benchmarks).toSorted()).toEqual(Object.keys(BENCHMARKS).toSorted());
 });
 
-test("the page of figures shows a missed target as missed, and names the benchmarks that have no result", () => {
+test("the page of figures counts the missed goals, and names the benchmarks that have no result", () => {
   const text = renderPage(page, new Map([["takeover", result]]));
   expect(text).toContain("Measured at commit aaaa, on a machine.");
   expect(text).toContain("npm run bench -- takeover --runs 3\n");
-  expect(text).toContain("| start | 2 s | | **missed:** ≤ 1 s |\n\nNot measured: `standby`.");
+  expect(text).toContain("| start | 2 s | |\n\nNot measured: `standby`.");
+  expect(text).toContain("misses 1 of the 1 goals");
 });
 
 test("if results are from different commits, the page of figures says which are from which", () => {
@@ -40,7 +41,7 @@ test("a page of figures without its markers is refused", () => {
 
 test("of the inputs near the limits, the page of figures shows the number, and each one that misses its target", () => {
   const text = renderPage(page, new Map([["limits", { ...result, rows: [{ ...row, holds: true }, row] }]]));
-  expect(text).toContain("| 1 of 2 | | **missed:** all |\n| start | 2 s | | **missed:** ≤ 1 s |\n\n");
+  expect(text).toContain("| 1 of 2 | |\n| start | 2 s | |\n\n");
 });
 
 test("the README's figures are those of the stored results", () => {
