@@ -37,15 +37,15 @@ export const SECTIONS: readonly Section[] = [
 divide the command's extra time by that delay. Each command counts with its best time, and the goal with the nearest
 whole number.
 Three services share one image of 500 MB, which Docker 28 builds. The classic store
-compresses all layers once, at the first edit. Only [an engine elsewhere](images.md#images-without-a-registry) needs
-\`docker save\`. The command has no terminal, so it ends only when davit has [watched the worker](scheduling.md#tasks)
-for 9 s.`,
+compresses all layers once, at the first edit. The command has no terminal, so it ends only when davit has
+[watched the worker](scheduling.md#tasks) for 9 s.`,
+    omits: /^the same through/,
   },
   {
     title: "Hosts and tasks",
     benchmarks: ["init", "joins", "replicas", "rollouts", "worker", "healing", "restore"],
     method: "Three hosts, and ten for the restore. A bare host has no Docker.",
-    omits: /^(30 replicas|processor time|rolling update|a host loses power)/,
+    omits: /^(update of a worker|30 replicas|processor time|rolling update|a host loses power)/,
   },
   {
     title: "Visitors",
@@ -54,7 +54,7 @@ for 9 s.`,
 Traefik 3.7 and Caddy 2.6 have their defaults, and take turns with the ingress in front of one function. The factor is
 davit's speed divided by that of the faster peer. The page waits [behind an upload](network.md#the-ingress-in-detail)
 that the application reads slowly.`,
-    omits: /^HAProxy 2\.6/,
+    omits: /^HAProxy 2\.6|resumed/,
   },
   {
     title: "Network",
@@ -62,6 +62,7 @@ that the application reads slowly.`,
     method: `The ingress is HAProxy 2.6, which davit gives one thread on up to two cores. Traefik 3.7 and Caddy 2.6 have their
 defaults, and the same CPU weight. They take turns on one host, where wrk keeps 32 HTTPS connections to a small function
 for 2 s. For service addresses and the published port, client and server share one core.`,
+    omits: /POST: errors|same host|^DNS at|^change them|^longest wait at a move/,
   },
   {
     title: "Sleeping stacks",
@@ -74,6 +75,7 @@ page, without PHP's OPcache.`,
     title: "Functions",
     benchmarks: ["functions", "function-requests", "light", "blobs", "scaling"],
     method: "The container runs the same file with Bun. Scaling is measured once.",
+    omits: /node:http|^a bundle/,
   },
   {
     title: "Data and logs",
@@ -127,6 +129,7 @@ page, without PHP's OPcache.`,
     method: `Each input near the [limits](limits.md) is sent once. *Stall* is the coordinator's most processor time between two
 answers; after 3 s, nodes would count as unresponsive. The table counts the inputs that get the right answer within
 that and 1 GiB of memory; \`bench/results/limits.json\` has each one's figures.`,
+    omits: /^dashboard, overview/,
   },
 ];
 

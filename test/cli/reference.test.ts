@@ -52,7 +52,7 @@ test("docs/cli.md matches the current commands, flags and exit codes", async () 
     "## Commands",
     codeBlock(described.map(describe).join("\n\n")),
     "## Synonyms",
-    table(["command", "does the job of", "its flags"], commands.flatMap(synonymRow)),
+    table(["command", "does the job of"], commands.flatMap(synonymRow)),
   ];
   await expect(`${parts.join("\n\n")}\n`).toMatchFileSnapshot(PAGE);
 });
@@ -88,8 +88,7 @@ function describe(entry: CommandEntry): string {
 function synonymRow(entry: CommandEntry): readonly (readonly string[])[] {
   const taught = SYNONYMS.get(entry.name);
   if (taught === undefined) return [];
-  const flags = visibleFlags(entry).map(({ names }) => `\`${names.at(-1)}\``);
-  return [[`\`${synopsis(entry).replaceAll("|", "\\|")}\``, `\`davit ${taught}\``, flags.join(" ")]];
+  return [[`\`${synopsis(entry).replaceAll("|", "\\|")}\``, `\`davit ${taught}\``]];
 }
 
 function codeBlock(text: string): string {
