@@ -22,10 +22,11 @@ export function dataRollbackHandlers(deps: ApiDependencies): Handlers<typeof con
   return {
     "GET /v1/stacks/{name}/update-backup": async ({ params: { name }, actor }) => {
       requireStackAccess(deps, actor, "stack.deploy", name);
-      if (servicesOfStack(backend.world().state, name).length === 0)
-        throw new DavitError("not_found", `there is no stack '${name}'`, { hint: "list the stacks: `davit stack ls`" });
       await backend.clusterBackups.waitForUpdateBackup(name, BACKUP_WAIT_MS);
       const attempt = backend.clusterBackups.updateBackupOf(name);
+      // A removed stack has no services while its volumes are backed up.
+      if (attempt === undefined && servicesOfStack(backend.world().state, name).length === 0)
+        throw new DavitError("not_found", `there is no stack '${name}'`, { hint: "list the stacks: `davit stack ls`" });
       if (attempt === undefined) return { stage: "none", doneBytes: 0, totalBytes: 0, warnings: [] };
       const { doneBytes, totalBytes, ageMs, entry, trouble, waitsFor } = attempt;
       const stage = ageMs === undefined ? "running" : entry === undefined ? "failed" : "done";

@@ -2,7 +2,7 @@
 
 import type { BackupOption } from "#client/types.ts";
 import type { UpdateBackupView } from "#contract/services/data-rollbacks.ts";
-import { reasonOf } from "#core/base/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { formatBytes } from "#core/base/format-bytes.ts";
 import { type CliContext, delay, printInfo } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
@@ -32,6 +32,8 @@ async function follow(
 ): Promise<UpdateBackupView> {
   const line = new ProgressLine(context);
   const deadline = { sinceMs: Infinity };
+  const interrupt = new AbortController();
+  const stopListening = context.onInterrupt(() => interrupt.abort());
   try {
     for (;;) {
       const view = await read().catch(async (error: unknown) => {
@@ -40,6 +42,10 @@ async function follow(
         line.show(`${reasonOf(error)}; trying again`);
         await delay(context, RETRY_MS);
       });
+      if (interrupt.signal.aborted)
+        throw new DavitError("conflict", `nothing was changed, because Ctrl-C came during the backup of ${stack}`, {
+          hint: "run the command again. --no-backup skips the backup",
+        });
       if (view === undefined) continue;
       deadline.sinceMs = Infinity;
       if (view.stage !== "running") return view;
@@ -48,6 +54,7 @@ async function follow(
       line.show(`backing up ${stack}: ${view.totalBytes === 0 ? start : amount}`);
     }
   } finally {
+    stopListening();
     line.show(undefined);
   }
 }

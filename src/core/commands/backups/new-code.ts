@@ -4,7 +4,6 @@ import { imageRequestOf } from "../../assignments/move-images.ts";
 import { clusterBackupOf } from "../../backups/cluster/entries.ts";
 import { canonicalJson } from "../../base/canonical.ts";
 import type { NodeId } from "../../base/ids.ts";
-import { servicesOfStack } from "../../facts/cluster/deployments.ts";
 import { isRehearsal } from "../../facts/cluster/rebuild.ts";
 import { servicesAwaiting } from "../../facts/services/completion.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
@@ -33,14 +32,17 @@ export type NewCode = {
   readonly images: readonly NodeImage[];
 };
 
-/** Returns nothing in a cluster that is not backed up. A rollback is urgent, and its code has run before. */
+/**
+ * Returns nothing in a cluster that is not backed up. A rollback is urgent, and its code has run before. For the volumes
+ * of a removed stack, all code is new.
+ */
 export function newCodeIn(before: State, changes: readonly Change[], { hash }: CommandContext): readonly NewCode[] {
   const backup = clusterBackupOf(before);
   if (backup === undefined || isRehearsal(before)) return [];
   const changed = changes
     .flatMap((change) => (change.kind === "service" && change.op === "put" ? change.record : []))
     .filter(({ id, version, isRollback }) => !isRollback && before.service.get(id)?.version !== version)
-    .filter(({ stack }) => stack !== undefined && servicesOfStack(before, stack).length > 0);
+    .filter(({ stack }) => stack !== undefined);
   if (changed.length === 0) return [];
   const idOf = (text: string): string => hash(text).slice(0, CODE_ID_CHARS);
   const [after, data] = [stateAfter(before, changes), dataByStack(before, backup)];

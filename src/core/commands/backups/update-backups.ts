@@ -10,11 +10,11 @@ import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { isInProgress } from "../../facts/services/rollouts.ts";
 import { currentHistoryOf, historyChanges } from "../../facts/stacks/deployment-history.ts";
 import { mayHaveNewerDataAgain } from "../../facts/stacks/returned-data.ts";
-import type { StackEntry } from "../../model/cluster/cluster-backup.ts";
+import type { ClusterBackup, StackEntry } from "../../model/cluster/cluster-backup.ts";
 import type { DeployedService, UpdateBackup } from "../../model/deployment.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import type { Change } from "../../model/records.ts";
-import type { State } from "../../model/world.ts";
+import { findCluster, type State } from "../../model/world.ts";
 import { type CommandContext, type CommandOutcome, eventOf, outcomeOf, type Update } from "../base/command.ts";
 import { isSameCode, type NewCode } from "./new-code.ts";
 
@@ -91,11 +91,22 @@ export function withUpdateBackup<Result>(
     made === undefined
       ? eventOf("stack.not_backed_up", subject, `${stack} is not backed up before its update`)
       : eventOf("stack.backed_up", subject, `${stack} is backed up before its update`);
-  return {
-    ...outcome,
-    changes: [...outcome.changes, ...historyChanges(deploymentsOf(after, stack), withoutExpired(next, nowMs))],
-    events: [...outcome.events, event],
-  };
+  const changes =
+    newest === undefined
+      ? keepOfRemovedStacks(after, made === undefined ? [] : [{ stack, removedAtMs: nowMs, entry: withoutHolds(made) }])
+      : historyChanges(deploymentsOf(after, stack), withoutExpired(next, nowMs));
+  return { ...outcome, changes: [...outcome.changes, ...changes], events: [...outcome.events, event] };
+}
+
+/** A removed stack has no deployment that could hold these backups. */
+export function keepOfRemovedStacks(
+  state: State,
+  added: NonNullable<ClusterBackup["ofRemovedStacks"]>,
+): readonly Change[] {
+  const backup = findCluster(state)?.backup;
+  if (backup === undefined || added.length === 0) return [];
+  const ofRemovedStacks = [...(backup.ofRemovedStacks ?? []), ...added];
+  return [putCluster({ ...clusterOf(state), backup: { ...backup, ofRemovedStacks } })];
 }
 
 /**

@@ -3,7 +3,6 @@
 import { optionalField } from "../../base/optional-field.ts";
 import { deploymentsOf, type History, servicesOfStack } from "../../facts/cluster/deployments.ts";
 import { updateBackupsOf } from "../../facts/cluster/update-backups.ts";
-import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import {
   currentHistoryOf,
   type DeploymentDetails,
@@ -18,6 +17,7 @@ import type { ServiceOrigin } from "../../model/deployment.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import type { Change } from "../../model/records.ts";
 import { findCluster, type State } from "../../model/world.ts";
+import { keepOfRemovedStacks } from "../backups/update-backups.ts";
 import type { Command, CommandContext } from "../base/command.ts";
 
 /** `origins` has the services that were deployed from a Compose file, by their IDs. */
@@ -52,9 +52,7 @@ function keepBackups(state: State, removed: History, removedAtMs: number): reado
   const added = updateBackupsOf(removed).flatMap(({ deployment: { stack }, entry, repository }) =>
     entry !== undefined && repository === backup?.repository ? { stack, removedAtMs, entry } : [],
   );
-  if (backup === undefined || added.length === 0) return [];
-  const ofRemovedStacks = [...(backup.ofRemovedStacks ?? []), ...added];
-  return [putCluster({ ...clusterOf(state), backup: { ...backup, ofRemovedStacks } })];
+  return keepOfRemovedStacks(state, added);
 }
 
 function changedStackOf(before: State, change: Change): string | undefined {

@@ -89,6 +89,13 @@ describe("the backup before an update", () => {
     expect([views, cli.screen]).toEqual([[], expect.stringContaining("waiting: n1 is away")]);
   });
 
+  test("after Ctrl-C during the backup, the command says that nothing was changed", async () => {
+    const cli = new Harness();
+    const { backup } = backupOption(cli.context(), {});
+    const read = async () => (cli.interrupt(), { stage: "done", doneBytes: 2, totalBytes: 2, warnings: [] } as const);
+    await expect(typeof backup === "function" && backup("shop", read)).rejects.toThrow("nothing was changed");
+  });
+
   test.each([":ro", ""])("an edited file that is mounted with '%s' is new code", async (mode) => {
     const { davit, repository, write } = await setUp((version) =>
       shopServices("v1", version === "v1" ? {} : { volumes: [`./app.py:/app.py${mode}`] }),
@@ -264,9 +271,16 @@ describe("after other steps", () => {
     };
     expect([await newest()]).toEqual(snapshots);
     release("v1");
-    for (const line of ["down", "deploy"]) expect((await davit(line)).code).toBe(0);
+    for (const line of ["down", "deploy --no-backup"]) expect((await davit(line)).code).toBe(0);
     expect((await davit(UNDO)).said).toContain("it was removed since its last update");
     expect([[await newest()], afterDays(6), afterDays(7)]).toEqual([snapshots, snapshots, []]);
+  });
+
+  test("the volumes of a removed stack are backed up before it is deployed again", async () => {
+    const { davit, model } = await setUp();
+    await davit("down");
+    expect(await davit("deploy")).toMatchObject({ code: 0, said: expect.stringContaining("backing up shop") });
+    expect(updateSnapshotsOf(model.state)).toHaveLength(1);
   });
 
   test("one stopped service does not make a repeated command return a folder again", async () => {
