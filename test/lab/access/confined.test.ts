@@ -128,7 +128,7 @@ test("a confined token reads no later contents of a shared config, also after a 
   await putShared("first", "");
   for (const name of ["shop", "docs"]) {
     writeFileSync(`${lab.rootOf("n1")}/root/site.yaml`, fileOf(name, "first"));
-    await lab.on("n1", "davit deploy --file /root/site.yaml site");
+    await lab.on("n1", "davit deploy --file /root/site.yaml site --yes");
   }
   writeFileSync(join(home, "site.yaml"), fileOf("shop", "own"));
   await must("deploy", "--file", "site.yaml", "site");

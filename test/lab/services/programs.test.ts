@@ -140,7 +140,7 @@ test("a program's log names the command that makes a volume of another user writ
   await lab.on("n1", "cd /var/lib/docker/volumes/plain_data/_data && touch old && chown -R 0:0 .");
   await davit("restart", "web");
   const { stderr } = await cluster.coordinator.cli(["logs", "web"], { cwd });
-  const [, command = ""] = /cannot write to \/data.*'(chown .*)'/.exec(stderr) ?? [];
+  const [, command = ""] = /cannot write to \/data.*`(chown .*)`/.exec(stderr) ?? [];
   expect(command).toContain("plain_data");
   await lab.on("n1", command);
   await davit("exec", "-T", "web", "touch", "/data/old", "/data/newer");
