@@ -62,18 +62,25 @@ async function* pipeThrough(bytes: ByteStream, transform: Transform): AsyncGener
   }
 }
 
-/** Joins the small chunks of a pipe, because each chunk costs every later step about the same time. */
+/**
+ * Joins the small chunks of a pipe, because each chunk costs every later step about the same time. What has arrived
+ * before an error is passed on too: tar accepts an empty archive, but not one that is cut off.
+ */
 export async function* inLargeChunks(bytes: ByteStream): AsyncGenerator<Uint8Array> {
   const chunks: Uint8Array[] = [];
   let size = 0;
-  for await (const chunk of bytes) {
-    chunks.push(chunk);
-    size += chunk.length;
-    if (size < CHUNK_BYTES) continue;
-    yield Buffer.concat(chunks.splice(0));
-    size = 0;
+  try {
+    for await (const chunk of bytes) {
+      chunks.push(chunk);
+      size += chunk.length;
+      if (size < CHUNK_BYTES) continue;
+      size = 0;
+      yield Buffer.concat(chunks.splice(0));
+    }
+  } finally {
+    // The size is 0 when the reader ends early, so nothing is yielded then.
+    if (size > 0) yield Buffer.concat(chunks);
   }
-  if (size > 0) yield Buffer.concat(chunks);
 }
 
 /** Reads a file from `start` up to, but not including, `end`. Throws if the file is shorter. */
