@@ -1,6 +1,6 @@
 // Parses what restic 0.12 to 0.18 prints.  Pure.
 
-import { indicatesRepositoryDamage } from "../backups/volume-backups.ts";
+import { indicatesRepositoryDamage, isRepositoryMissing } from "../backups/volume-backups.ts";
 import type { ListedSnapshot } from "../model/cluster/cluster-backup.ts";
 import type { BackupProgress, Snapshot } from "../model/volumes/volume-backup.ts";
 import {
@@ -128,7 +128,9 @@ export function describeResticFailure(errorOutput: string): string {
   const lastLines = lines.slice(-MAX_ERROR_LINES);
   // After damaged data, restic reports further errors for each file that it could not write.
   const damage = lastLines.some(indicatesRepositoryDamage) ? [] : (lines.findLast(indicatesRepositoryDamage) ?? []);
-  const advice = ADVICE.find(([pattern]) => lines.some((line) => pattern.test(line)))?.[1] ?? [];
+  const advice = lines.some(isRepositoryMissing)
+    ? "there is no repository at this place"
+    : (ADVICE.find(([pattern]) => lines.some((line) => pattern.test(line)))?.[1] ?? []);
   const cause = takesNoWrites(errorOutput) ? NO_WRITES_ADVICE : advice;
   return lockErrorLine ?? [cause, damage, lastLines].flat().join("; ");
 }
@@ -142,7 +144,6 @@ const NO_WRITES_ADVICE =
   "the repository takes no writes, so its disk may be full or its quota reached: give it more space, which even the removal of old backups needs";
 
 const ADVICE: readonly (readonly [RegExp, string])[] = [
-  [/unable to open config file.*(no such file|does not exist)/, "there is no repository at this place"],
   // Version 3 of SFTP has no code for a full disk, so OpenSSH reports a general failure.
   [/Write: .*SSH_FX_FAILURE/, "the repository's disk may be full"],
   [
