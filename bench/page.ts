@@ -11,7 +11,7 @@ type Section = {
   readonly title: string;
   readonly benchmarks: readonly string[];
   readonly method: string;
-  /** Matches the rows that measure the same thing as another row, or only explain one. */
+  /** Matches the rows that the page leaves out: repetitions, variants and details. They still count as goals. */
   readonly omits?: RegExp;
 };
 
@@ -34,8 +34,7 @@ export const SECTIONS: readonly Section[] = [
     title: "From a developer's machine",
     benchmarks: ["round-trips", "rebuild"],
     method: `The cluster is from \`davit init\`, with a standby and a sudo user. To count round trips, we add network delay, and
-divide the command's extra time by that delay. Each command counts with its best time, and the goal with the nearest
-whole number.
+divide the command's extra time by that delay. Each command counts with its best time.
 Three services share one image of 500 MB, which Docker 28 builds. The classic store
 compresses all layers once, at the first edit. The command has no terminal, so it ends only when davit has
 [watched the worker](scheduling.md#tasks) for 9 s.`,
