@@ -20,6 +20,8 @@ test("the volumes that down has left are backed up before a new image runs on th
   await turnOnBackups(cluster);
   await write("newest");
   await shop.must("davit down");
+  expect(await deploy("v1")).not.toContain("backing up");
+  await shop.must("davit down");
   expect(await deploy("v2")).toContain("backing up shop");
   await write("damaged");
   await shop.must("davit backup");

@@ -4,6 +4,7 @@ import { imageRequestOf } from "../../assignments/move-images.ts";
 import { clusterBackupOf } from "../../backups/cluster/entries.ts";
 import { canonicalJson } from "../../base/canonical.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { servicesOfStack } from "../../facts/cluster/deployments.ts";
 import { isRehearsal } from "../../facts/cluster/rebuild.ts";
 import { servicesAwaiting } from "../../facts/services/completion.ts";
 import { currentVersion } from "../../facts/services/current-version.ts";
@@ -32,11 +33,8 @@ export type NewCode = {
   readonly images: readonly NodeImage[];
 };
 
-/**
- * Returns nothing in a cluster that is not backed up. A rollback is urgent, and its code has run before. For the volumes
- * of a removed stack, all code is new.
- */
-export function newCodeIn(before: State, changes: readonly Change[], { hash }: CommandContext): readonly NewCode[] {
+/** Returns nothing in a cluster that is not backed up. A rollback is urgent, and its code has run before. */
+export function newCodeIn(before: State, changes: readonly Change[], context: CommandContext): readonly NewCode[] {
   const backup = clusterBackupOf(before);
   if (backup === undefined || isRehearsal(before)) return [];
   const changed = changes
@@ -44,14 +42,19 @@ export function newCodeIn(before: State, changes: readonly Change[], { hash }: C
     .filter(({ id, version, isRollback }) => !isRollback && before.service.get(id)?.version !== version)
     .filter(({ stack }) => stack !== undefined);
   if (changed.length === 0) return [];
-  const idOf = (text: string): string => hash(text).slice(0, CODE_ID_CHARS);
+  const idOf = (text: string): string => context.hash(text).slice(0, CODE_ID_CHARS);
   const [after, data] = [stateAfter(before, changes), dataByStack(before, backup)];
   return [...Map.groupBy(changed, ({ stack = "" }) => stack)].flatMap(([stack, services]) => {
     const own = (data.get(stack) ?? []).filter(
       ({ volume }) => volume === undefined || !isConfiguration(before, volume),
     );
     if (own.length === 0) return [];
+    const removed =
+      servicesOfStack(before, stack).length > 0
+        ? undefined
+        : backup.ofRemovedStacks?.findLast((one) => one.stack === stack && one.code !== undefined);
     const code = services.flatMap((service) => {
+      if (removed?.code?.includes(wholeCodeIdOf(after, service, context)) === true) return [];
       const version = currentVersion(after, service);
       const old = before.service.get(service.oneOffSourceId ?? service.id);
       const previous = old && currentVersion(before, old);
@@ -76,6 +79,13 @@ export function newCodeIn(before: State, changes: readonly Change[], { hash }: C
   });
 }
 
+/** Identifies all that counts as a service's code. It is recorded when the service's versions are deleted. */
+export function wholeCodeIdOf(state: State, service: Service, { hash }: CommandContext): string {
+  const version = currentVersion(state, service);
+  const migration = servicesAwaiting(state, service).length > 0 ? version.templateHash : "";
+  return hash(canonicalJson([service.name, imageOf(version), filesOf(version), migration])).slice(0, CODE_ID_CHARS);
+}
+
 /** All functions have the same image, and their code is a folder. */
 function imageOf({ spec, imageDigest }: ServiceVersion): readonly string[] {
   const { container } = spec.template;
@@ -84,13 +94,16 @@ function imageOf({ spec, imageDigest }: ServiceVersion): readonly string[] {
     : [container.image, ...(imageDigest === undefined ? [] : [imageDigest])];
 }
 
-/** A mounted file may be a script. Returns one text for all files that the version brings, if it brings any. */
+/** A mounted file may be a script. */
+function filesOf({ spec }: ServiceVersion): readonly string[] {
+  return spec.template.container.mounts.flatMap((mount) => {
+    if (mount.kind === "volume") return mount.edit ?? [];
+    return mount.kind === "config" || mount.kind === "folder" ? canonicalJson(mount) : [];
+  });
+}
+
+/** Returns one text for all files that the version brings, if it brings any. */
 function editedFilesOf(previous: ServiceVersion, version: ServiceVersion): readonly string[] {
-  const filesOf = ({ spec }: ServiceVersion): readonly string[] =>
-    spec.template.container.mounts.flatMap((mount) => {
-      if (mount.kind === "volume") return mount.edit ?? [];
-      return mount.kind === "config" || mount.kind === "folder" ? canonicalJson(mount) : [];
-    });
   const known = new Set(filesOf(previous));
   const edited = filesOf(version).filter((file) => !known.has(file));
   return edited.length === 0 ? [] : [edited.join()];

@@ -10,7 +10,7 @@ import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import { isInProgress } from "../../facts/services/rollouts.ts";
 import { currentHistoryOf, historyChanges } from "../../facts/stacks/deployment-history.ts";
 import { mayHaveNewerDataAgain } from "../../facts/stacks/returned-data.ts";
-import type { ClusterBackup, StackEntry } from "../../model/cluster/cluster-backup.ts";
+import type { RemovedStackRecord, StackEntry } from "../../model/cluster/cluster-backup.ts";
 import type { DeployedService, UpdateBackup } from "../../model/deployment.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import type { Change } from "../../model/records.ts";
@@ -98,11 +98,8 @@ export function withUpdateBackup<Result>(
   return { ...outcome, changes: [...outcome.changes, ...changes], events: [...outcome.events, event] };
 }
 
-/** A removed stack has no deployment that could hold these backups. */
-export function keepOfRemovedStacks(
-  state: State,
-  added: NonNullable<ClusterBackup["ofRemovedStacks"]>,
-): readonly Change[] {
+/** A removed stack has no deployment that could hold these records. */
+export function keepOfRemovedStacks(state: State, added: readonly RemovedStackRecord[]): readonly Change[] {
   const backup = findCluster(state)?.backup;
   if (backup === undefined || added.length === 0) return [];
   const ofRemovedStacks = [...(backup.ofRemovedStacks ?? []), ...added];

@@ -111,7 +111,7 @@ function describeLaterAttempt(history: History, first: PlacedBackup): string | u
 function missingBackupReason(setting: ClusterBackup, history: History, { stack, snapshot }: BackupWish): string {
   if (snapshot !== undefined) return `${snapshot} is not part of a backup from before one of its updates`;
   if (updateBackupsOf(history).at(-1)?.isUndone === true) return "its data has gone back since its last update";
-  return setting.ofRemovedStacks?.some((one) => one.stack === stack) === true
+  return setting.ofRemovedStacks?.some((one) => one.stack === stack && one.entry !== undefined) === true
     ? "it was removed since its last update, so davit no longer knows its earlier versions. The backups are still there"
     : "it has no backup from before an update. Such a backup stays for a week";
 }

@@ -13,10 +13,12 @@ import {
   withNext,
 } from "../../facts/stacks/deployment-history.ts";
 import { withLastRecords } from "../../facts/stacks/returning-service.ts";
+import type { RemovedStackRecord } from "../../model/cluster/cluster-backup.ts";
 import type { ServiceOrigin } from "../../model/deployment.ts";
 import { stateAfter } from "../../model/draft-state.ts";
 import type { Change } from "../../model/records.ts";
 import { findCluster, type State } from "../../model/world.ts";
+import { wholeCodeIdOf } from "../backups/new-code.ts";
 import { keepOfRemovedStacks } from "../backups/update-backups.ts";
 import type { Command, CommandContext } from "../base/command.ts";
 
@@ -37,22 +39,27 @@ export function recordDeployments<Result>(command: Command<Result>): Command<Res
       ? []
       : [...stacks].flatMap((stack) => deploymentChanges(before, after, stack, context));
     const removed = [...stacks].filter((stack) => servicesOfStack(after, stack).length === 0);
-    const kept = keepBackups(
+    const kept = keepOfRemovedStacks(
       after,
-      removed.flatMap((stack) => deploymentsOf(before, stack)),
-      context.nowMs,
+      removed.flatMap((stack) => remainsOf(before, stack, context)),
     );
     return { ...outcome, changes: [...outcome.changes, ...changes, ...kept] };
   };
 }
 
-/** A removed stack loses its deployments, but its data stays, and so do the backups from before its updates. */
-function keepBackups(state: State, removed: History, removedAtMs: number): readonly Change[] {
-  const backup = findCluster(state)?.backup;
-  const added = updateBackupsOf(removed).flatMap(({ deployment: { stack }, entry, repository }) =>
-    entry !== undefined && repository === backup?.repository ? { stack, removedAtMs, entry } : [],
+/**
+ * A removed stack loses its deployments, but its data stays, and so do the backups from before its updates. Its code is
+ * noted, so that the same code can return without waiting for a backup.
+ */
+function remainsOf(before: State, stack: string, context: CommandContext): readonly RemovedStackRecord[] {
+  const backup = findCluster(before)?.backup;
+  if (backup === undefined) return [];
+  const removal = { stack, removedAtMs: context.nowMs };
+  const backups = updateBackupsOf(deploymentsOf(before, stack)).flatMap(({ entry, repository }) =>
+    entry !== undefined && repository === backup.repository ? { ...removal, entry } : [],
   );
-  return keepOfRemovedStacks(state, added);
+  const code = servicesOfStack(before, stack).map((service) => wholeCodeIdOf(before, service, context));
+  return [...backups, { ...removal, code }];
 }
 
 function changedStackOf(before: State, change: Change): string | undefined {

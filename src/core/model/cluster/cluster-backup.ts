@@ -93,15 +93,18 @@ export type ClusterBackup = RepositorySettings & {
     readonly next?: { readonly part: number; readonly triedAtMs: number; readonly unfinished: number };
   };
   readonly stacks: readonly StackBackup[];
-  /** The backups from before updates whose deployments were removed with their stack. */
-  readonly ofRemovedStacks?: readonly {
-    readonly stack: string;
-    readonly removedAtMs: number;
-    readonly entry: StackEntry;
-  }[];
+  readonly ofRemovedStacks?: readonly RemovedStackRecord[];
   readonly images: readonly SavedImage[];
   /** The new names that each rebuild has given to nodes, oldest first. Earlier snapshots have the old ones. */
   readonly renamedNodes?: readonly { readonly atMs: number; readonly names: readonly (readonly [string, string])[] }[];
+};
+
+/** Outlasts the deployments of a removed stack: a backup from before an update, or the code that its services ran last. */
+export type RemovedStackRecord = {
+  readonly stack: string;
+  readonly removedAtMs: number;
+  readonly entry?: StackEntry;
+  readonly code?: readonly string[];
 };
 
 /**

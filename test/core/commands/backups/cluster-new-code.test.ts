@@ -2,8 +2,9 @@
 
 import { expect, test } from "vitest";
 import { endBackups } from "#core/commands/backups/cluster-settings.ts";
-import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { createOneOff, createOneOffFromTemplate } from "#core/commands/stacks/one-off.ts";
+import { recordDeployments } from "#core/commands/stacks/record-deployment.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
 import { load } from "#test/compose/harness.ts";
 import {
@@ -26,9 +27,12 @@ function withMigration(migrate: object): Services {
   return { db: DB, web, migrate: { restart: "no", command: "migrate", ...migrate } };
 }
 
-function backsUp(before: Services, after: Services): boolean {
+const DOWN = recordDeployments(removeStack({ name: "shop", volumes: false }));
+
+function backsUp(before: Services, after: Services, isDown = false): boolean {
   const model = new BackedUpCluster().compose("shop", before);
   model.setBackup();
+  if (isDown) model.update(DOWN);
   return model.update(deployStack(composeStack("shop", after)), { forMs: 0 }).repository.updates.length > 0;
 }
 
@@ -56,6 +60,21 @@ test.each<[string, Services, Services]>([
   ["only by removing a service", shopServices("v1"), { db: DB }],
 ])("a deployment that changes %s is not backed up", (_, before, after) => {
   expect(backsUp(before, after)).toBe(false);
+  expect(backsUp(before, after, true)).toBe(false);
+});
+
+test.each<[string, Services, Services]>([
+  ["an image", shopServices("v1"), shopServices("v2")],
+  ["a service", { db: DB }, shopServices("v1")],
+  ["a migration's command", withMigration({}), withMigration({ command: "migrate --all" })],
+])("the volumes that down has left are backed up if %s is new", (_, before, after) => {
+  expect(backsUp(before, after, true)).toBe(true);
+});
+
+test("after down, only the code that ran last needs no backup", () => {
+  const model = backedUpShop().update(DOWN).update(deployShop("v2")).update(DOWN);
+  expect(model.update(deployShop("v2")).repository.updates).toHaveLength(1);
+  expect(model.update(DOWN).update(deployShop("v1")).repository.updates).toHaveLength(2);
 });
 
 test("a new image of a service that shares no network with the data is not backed up", () => {
