@@ -274,7 +274,7 @@ const PLANS: readonly Mutant[] = [
     replace: ": undefined",
     test: {
       file: "test/core/plan/rollout/stop-first.test.ts",
-      title: "reverting an update while the old task is still stopping",
+      title: "returning to the version of a task that still stops",
     },
   },
   {

@@ -93,6 +93,26 @@ describe("updates of a task that writes to a volume", () => {
     expect(world.plan()).toEqual([]);
   });
 
+  test("returning to the version of a task that still stops starts no second writer, also without a lease", () => {
+    const world = new WorldModel();
+    world.node("n1");
+    world.volume("data");
+    const deploy = (replicas: number, image: string): void => {
+      world.deploy("store", { kind: "replicated", replicas }, template({ image, volume: "data" }));
+      world.planUntilIdle();
+    };
+    deploy(1, "store:v1");
+    world.run(12_000);
+    deploy(0, "store:v1");
+    deploy(1, "store:v2");
+    deploy(1, "store:v1");
+    const next = world.live("store").at(-1);
+    expect([next?.waitReason, next?.nodeId]).toEqual(["the old store.1 on n1 stops first", undefined]);
+    world.run(12_000);
+    expect(world.running("store").map(({ id }) => id)).toEqual([next?.id]);
+    expect(world.plan()).toEqual([]);
+  });
+
   test("the scheduler adds the missing waitsFor field to a task record from an older release", () => {
     const world = new WorldModel();
     world.node("n1");
