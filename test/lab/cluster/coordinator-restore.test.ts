@@ -147,7 +147,7 @@ test("when one of two nodes rejects the coordinator, the coordinator shows the c
   await lab.on("n3", `echo '{"epoch":900,"nonce":"other"}' >/var/lib/davit/epoch.json; systemctl restart davit-agent`);
   const refusal = async () => (await nodesOfFirst()).find(({ name }) => name === "n3")?.refusal;
   await waitUntil("n3 refuses", 30_000, async () => (await refusal()) !== undefined);
-  await lab.on("n3", (await refusal())?.split("as root on n3: ")[1] ?? "false");
+  await lab.on("n3", /as root on n3: `(.+)`/.exec((await refusal()) ?? "")?.[1] ?? "false");
   await untilReady();
   expect(await refusal()).toBeUndefined();
   expect(await containers()).toEqual(before);

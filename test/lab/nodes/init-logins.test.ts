@@ -127,6 +127,6 @@ test("if sudo needs a password on the coordinator's host, the command in the hin
   await lab.on("n1", "echo 'admin ALL=(ALL) ALL' >/etc/sudoers.d/admin");
   const { stderr } = await laptop.davit(["node", "ls"]);
   expect(stderr).toContain("permission denied, and sudo failed");
-  await lab.on("n1", stderr.split("run on the host: ")[1] ?? "false");
+  await lab.on("n1", /run on the host: `(.+)`/.exec(stderr)?.[1] ?? "false");
   expect(await laptop.must(["node", "ls"])).toContain("n2");
 });

@@ -133,11 +133,13 @@ test("a database's port stays closed on a host with a public address", async () 
 });
 
 test("no image with .env reaches the registry unasked", async () => {
-  const { folder, expectDanger } = open("pushed", { web: { build: ".", image: `${lab.registry}/pushed` } });
+  // The lab's registry keeps the images of earlier runs.
+  const image = `${lab.registry}/pushed:${crypto.randomUUID()}`;
+  const { folder, expectDanger } = open("pushed", { web: { build: ".", image } });
   folder.write("Dockerfile", `FROM ${redis().image}\nCOPY . /app`);
   folder.write(".env", "KEY=secret");
   const docker = `DOCKER_HOST=unix://${lab.engineSocket("n1")}`;
-  const isPushed = async () => (await folder.run(`${docker} docker pull ${lab.registry}/pushed`)).exitCode === 0;
+  const isPushed = async () => (await folder.run(`${docker} docker pull ${image}`)).exitCode === 0;
   await expectDanger(`${docker} ${DEPLOY} --build`, "copies .env", async () => expect(await isPushed()).toBe(false));
   expect(await isPushed()).toBe(true);
 });
