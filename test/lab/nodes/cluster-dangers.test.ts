@@ -154,7 +154,7 @@ test("a viewer reads no value of a label, and a notification has no output of a 
   expect(JSON.parse(shown)).toMatchObject({ spec: { template: { container: { labels: { dsn: "********" } } } } });
   const messages = (): string => receiver.requests.map(({ body }) => body).join();
   await waitUntil("the notification arrives", WAIT_MS, () => messages().includes("sick_web"));
-  expect(messages()).toContain("For the output, run davit status");
+  expect(messages()).toContain("For the output, run `davit status`");
   expect(messages()).not.toContain("planted");
   expect(await project.must("davit events")).toContain("planted");
   await project.remove();

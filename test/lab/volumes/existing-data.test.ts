@@ -71,7 +71,7 @@ test.each([
     const project = new DatabaseProject(cluster, name);
     project.compose({ mount: `${mount}:${DATA}`, volumes });
     const said = await project.refused();
-    await lab.on(quotedIn(said, /docker stop \S+ on (n\d)/), quotedIn(said, /(docker stop \S+)/));
+    await lab.on(quotedIn(said, /`docker stop \S+` on (n\d)/), quotedIn(said, /`(docker stop \S+)`/));
     await project.must(DEPLOY);
     await expectRows(project);
     await project.must("davit down");
