@@ -4,7 +4,7 @@
 // hold the previous release's Compose project, extended with the new features.
 
 import { Database } from "bun:sqlite";
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
@@ -40,6 +40,7 @@ try {
   await editAndRollBack(installed);
   await failDeployment(installed);
   await undoWithData(installed);
+  await restoreSleepingStack(installed);
   await addStandby(installed, binary);
   await cutPowerDuringMove(installed);
   await recorded.start();
@@ -176,6 +177,26 @@ async function undoWithData(coordinator: CoordinatorProcess): Promise<void> {
   await coordinator.must(["backup", "--to", "n2:/srv/cluster", "--exclude", "shop", "--yes"], { timeoutMs: 300_000 });
   await deploy("v2");
   await coordinator.must(["rollback", "-p", "diary", "--data", "--yes"], { timeoutMs: 300_000 });
+}
+
+/** Adds the stack `cafe`, which may sleep. It was down, its folder with data was edited, and its data was restored. */
+async function restoreSleepingStack(coordinator: CoordinatorProcess): Promise<void> {
+  const cafe = mkdtempSync(join(dataDir, "cafe-"));
+  const web = { image: `${lab.registry}/web:v1`, stop_grace_period: "1s", volumes: ["./menu:/menu", "tabs:/tabs"] };
+  const file = { name: "cafe", "x-davit": { idle: "1h" }, services: { web }, volumes: { tabs: {} } };
+  writeFileSync(join(cafe, "compose.yaml"), JSON.stringify(file));
+  mkdirSync(join(cafe, "menu"));
+  const run = (...argv: string[]): Promise<string> => coordinator.must(argv, { timeoutMs: 300_000 });
+  const deploy = (content: string): Promise<string> => {
+    writeFileSync(join(cafe, "menu", "today"), content);
+    return run("deploy", "-f", join(cafe, "compose.yaml"));
+  };
+  await deploy("first");
+  await run("exec", "cafe_web", "touch", "/menu/written", "/tabs/first");
+  await run("stack", "rm", "cafe");
+  await deploy("first");
+  await deploy("second");
+  await run("stack", "restore", "cafe", "--yes");
 }
 
 async function nodeWithout(coordinator: CoordinatorProcess, volume: string): Promise<string> {
