@@ -90,7 +90,12 @@ export function visibleCluster(cluster: Cluster, pattern: string, hide: TextFilt
 }
 
 export function changesOnlyWritableFields(before: Cluster, after: Cluster): boolean {
-  return FIELDS.every((field) => VERDICTS[field].isWritable === true || deepEqual(before[field], after[field]));
+  // The removal of a stack adds to this part of the backup's record. No request chooses what it adds.
+  const valueIn = (cluster: Cluster, field: keyof Cluster): unknown =>
+    field === "backup" ? cluster.backup && { ...cluster.backup, ofRemovedStacks: [] } : cluster[field];
+  return FIELDS.every(
+    (field) => VERDICTS[field].isWritable === true || deepEqual(valueIn(before, field), valueIn(after, field)),
+  );
 }
 
 /** An entry is for a stack, a pattern, or the whole cluster. */

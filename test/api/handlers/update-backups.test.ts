@@ -129,6 +129,18 @@ describe("the backup before an update", () => {
   });
 });
 
+test("a confined token can take its stack down, and only new code then waits for a backup", async () => {
+  const serving = await serveShop();
+  const { repository, shop } = serving;
+  const { ci } = await confinedTo(serving, "shop");
+  const backupsAfter = async (version: string) => {
+    await ci("DELETE /v1/stacks/{name}", SHOP);
+    await deploy(ci, shop(version));
+    return repository.updates.length;
+  };
+  expect([await backupsAfter("v1"), await backupsAfter("v2")]).toEqual([0, 1]);
+});
+
 test("a deployment is refused if a rollback of data would undo it, or has stopped the stack", async () => {
   const { put, client, shop, repository } = await serveShop();
   const reasonFor = async (version: string) => (await refusal(deploy(client, shop(version)))).message;

@@ -52,7 +52,7 @@ export function newCodeIn(before: State, changes: readonly Change[], context: Co
     const removed =
       servicesOfStack(before, stack).length > 0
         ? undefined
-        : backup.ofRemovedStacks?.findLast((one) => one.stack === stack && one.code !== undefined);
+        : backup.ofRemovedStacks?.find((one) => one.stack === stack && one.code !== undefined);
     const code = services.flatMap((service) => {
       if (removed?.code?.includes(wholeCodeIdOf(after, service, context)) === true) return [];
       const version = currentVersion(after, service);

@@ -102,7 +102,9 @@ export function withUpdateBackup<Result>(
 export function keepOfRemovedStacks(state: State, added: readonly RemovedStackRecord[]): readonly Change[] {
   const backup = findCluster(state)?.backup;
   if (backup === undefined || added.length === 0) return [];
-  const ofRemovedStacks = [...(backup.ofRemovedStacks ?? []), ...added];
+  const isReplaced = (old: RemovedStackRecord): boolean =>
+    old.code !== undefined && added.some(({ stack, code }) => stack === old.stack && code !== undefined);
+  const ofRemovedStacks = [...(backup.ofRemovedStacks ?? []).filter((old) => !isReplaced(old)), ...added];
   return [putCluster({ ...clusterOf(state), backup: { ...backup, ofRemovedStacks } })];
 }
 

@@ -75,6 +75,7 @@ test("after down, only the code that ran last needs no backup", () => {
   const model = backedUpShop().update(DOWN).update(deployShop("v2")).update(DOWN);
   expect(model.update(deployShop("v2")).repository.updates).toHaveLength(1);
   expect(model.update(DOWN).update(deployShop("v1")).repository.updates).toHaveLength(2);
+  expect(model.backup.ofRemovedStacks?.filter(({ code }) => code !== undefined)).toHaveLength(1);
 });
 
 test("a new image of a service that shares no network with the data is not backed up", () => {
