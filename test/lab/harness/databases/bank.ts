@@ -86,11 +86,12 @@ async function checkBackup(
   const source = `${stack.name}_${database.name}`;
   const volume = `${source}-restored${round}`;
   const acknowledged = transfers.acknowledged();
-  await coordinator.must(["volume", "backup", source]);
+  const { exitCode, stderr } = await coordinator.cli(["volume", "backup", source]);
   expect(transfers.acknowledged(), `transfers during the backup of ${source}`).toBeGreaterThan(acknowledged);
   const { backup } = await coordinator.json<VolumeView>(["volume", "inspect", source]);
   const snapshots = await coordinator.json<readonly SnapshotView[]>(["volume", "snapshots", source]);
-  expect(snapshots).toHaveLength(round);
+  expect(snapshots, stderr).toHaveLength(round);
+  expect(exitCode, stderr).toBe(snapshots.at(-1)?.liveDatabase === undefined ? 0 : 5);
   const from = ["--from", REPOSITORY, "--from-volume", source];
   await coordinator.must(["volume", "restore", volume, ...from, "--node", "n2", "--yes"]);
   const faults = await audit(lab, { database, node: "n2", volume, acknowledged });
