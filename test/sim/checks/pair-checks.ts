@@ -195,7 +195,8 @@ export class PairChecks extends BaseObserver {
     if (pair.wasForced && pair.isCurrentRefused && areApart) return pair.keepOther();
     const isMisled = pair.isCurrentRefused && this.#isStaleCoordinatorAccepted();
     if (this.#findings.exempts("P4 nodes obey old data", isMisled)) return this.#cluster.resetMisledNodes();
-    if (pair.hasReplacedRival && pair.status?.isPaired === true) return pair.resetRefusingNodes();
+    if (pair.hasReplacedRival && pair.status?.role === "primary" && pair.status.isPaired)
+      return pair.resetRefusingNodes();
     if (machine === undefined) return;
     const isNeeded = pair.forcedCount > 1 || pair.otherThan(machine).file.row === undefined;
     if (isNeeded) void pair.takeOver(machine);

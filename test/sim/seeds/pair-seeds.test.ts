@@ -21,3 +21,7 @@ test("if the coordinator that took over has removed its standby, adding that aga
 test("if all nodes have lost their files and accepted a copy of old data, resetting them repairs the pair", () => {
   expect(violationsOf(589_909_666, 589_909_666, "pair")).toEqual([]);
 });
+
+test("if the standby's disk and the witness's vote are both lost, the takeover that the status names repairs the pair", () => {
+  expect(violationsOf(1_859_497_347, 1_859_497_347, "pair")).toEqual([]);
+});
