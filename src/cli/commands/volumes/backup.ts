@@ -392,6 +392,7 @@ export function renderBackup(volume: VolumeView, nowMs: number): string {
   if (obstacle !== undefined) return `${age}, cannot work: ${truncate(obstacle, MAX_MESSAGE_COLUMNS)}`;
   if (failure !== undefined) return `${age}, ${failure.kind} failed: ${truncate(failure.message, MAX_MESSAGE_COLUMNS)}`;
   if (state === "failed") return `${age}, backup failed: ${truncate(firstFailure?.message ?? "", MAX_MESSAGE_COLUMNS)}`;
+  if (state === "none" && last !== undefined) return `never; an earlier volume of this name ${age}`;
   if (state === "live_database") return `${age}, warning: the newest backup may have a damaged database`;
   return warning === undefined ? age : `${age}, warning: ${truncate(warning, MAX_MESSAGE_COLUMNS)}`;
 }

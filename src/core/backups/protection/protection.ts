@@ -97,7 +97,13 @@ export function nodesWithBackupsOf(state: State, volumes: readonly Volume[]): Re
 
 /** Whether the loss of its node would take the data, and that matters. */
 export function lacksBackup(state: State, { last, data }: Protection): boolean {
-  return last === undefined && deservesBackup(state, data);
+  return !isBackupOf(data, last) && deservesBackup(state, data);
+}
+
+/** The cluster's backups know a volume by its name, so a new one finds those of a deleted one. It can restore them. */
+function isBackupOf({ kind, volume }: ClusterData, backup: KnownBackup | undefined): backup is KnownBackup {
+  if (kind !== "volume" || backup?.isOfCluster !== true) return backup !== undefined;
+  return backup.atMs >= (volume?.createdAtMs ?? 0);
 }
 
 /** Whether a service writes lasting data there, and only its node has that. */
@@ -123,7 +129,7 @@ function judge(
 ): Protection["state"] {
   if (failures.some(({ isOvertaken }) => isOvertaken !== true)) return "failed";
   if (plans.length === 0 && data.leftOut !== undefined) return "left_out";
-  if (last === undefined) return "none";
+  if (!isBackupOf(data, last)) return "none";
   if (newest?.liveDatabase !== undefined) return "live_database";
   const isOnOwnNode =
     data.nodeId !== undefined &&

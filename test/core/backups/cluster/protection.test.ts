@@ -1,9 +1,12 @@
 // Tests that the decisions about nodes and copies count the backups of the whole cluster, as they do a volume's own.
 
 import { expect, test } from "vitest";
+import { volumeView } from "#api/views/volumes/volume-views.ts";
+import { renderBackup } from "#cli/commands/volumes/backup.ts";
 import { otherCopiesOf } from "#core/assignments/other-copies.ts";
 import { asId } from "#core/base/ids.ts";
 import { removalDangers } from "#core/commands/nodes/leaving-dangers.ts";
+import { removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import type { Volume } from "#core/model/records.ts";
@@ -28,6 +31,24 @@ test("a node learns that its data may be restored elsewhere before the first bac
   expect(hasBackup()).toBe(true);
   cluster.backUp().backUp().run(10_000);
   expect([hasBackup(), [...cluster.state.task.keys()]]).toEqual([true, [task.id]]);
+});
+
+test.each([
+  ["deleted", true, ["none", true, "never; an earlier volume of this name 70 s ago"]],
+  ["kept", false, ["backed_up", undefined, "70 s ago"]],
+])("a stack that returns has a backup only if its volume was not deleted: %s", (_name, volumes, expected) => {
+  const elsewhere = { repository: "n2:/srv/backups" };
+  const cluster = shop().backUp(elsewhere);
+  cluster.apply(removeStack({ name: "shop", volumes }));
+  cluster.run(60_000);
+  cluster.state.volumeDeletion.clear();
+  cluster.compose("shop", { db: { volumes: ["db:/db"] } });
+  const [volume = expect.fail("no volume")] = cluster.state.volume.values();
+  const view = () => volumeView(cluster.state, volume);
+  expect([view().protection?.state, view().lacksBackup, renderBackup(view(), cluster.nowMs)]).toEqual(expected);
+  expect(view().protection?.last?.snapshot).toBe("cc000001");
+  cluster.backUp(elsewhere);
+  expect([view().protection?.state, view().lacksBackup]).toEqual(["backed_up", undefined]);
 });
 
 test("the removal of the node with the cluster's backups is a danger, until they go to another place", () => {
