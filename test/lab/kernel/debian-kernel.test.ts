@@ -211,7 +211,7 @@ test("a task with an NFS volume finds its data on another node, and removing the
   expect(await lab.on("n1", "uniq /srv/share/nodes")).toBe("n2\nn1");
 });
 
-test("a paused container fails its health check and is replaced", async () => {
+test("a paused container fails its health check and is restarted", async () => {
   const stack = new LabStack(cluster, "paused");
   const health = { http: { port: 8080, path: "/" }, interval: "5s", timeout: "10s", retries: 3, start_period: "5m" };
   await submit(stack, {
@@ -221,9 +221,10 @@ test("a paused container fails its health check and is replaced", async () => {
   const pausedId = (await stack.tasks("web"))[0]?.containerId;
   await lab.on("n2", `docker pause ${pausedId}`);
   await eventually(
-    "another container is healthy",
+    "the container is healthy again",
     () => stack.tasks("web"),
-    (tasks) => tasks.some(({ healthy, containerId }) => healthy === true && containerId !== pausedId),
+    (tasks) =>
+      tasks.some(({ healthy, attempt, containerId }) => healthy === true && attempt === 2 && containerId === pausedId),
   );
   expect(await lab.on("n2", "docker ps --quiet --filter status=paused")).toBe("");
 });
