@@ -56,7 +56,7 @@ export class DeadlineCheck {
       this.#cluster.members.some(
         ({ file }) => file.health.fault !== undefined || file.health.syncMs > GOOD_STORE.syncMs || file.hasSlowCommit,
       ) || this.#cluster.pair?.delaysCommits === true;
-    const isDelayed = isSlow || machine.resumedMs > simulation.nowMs;
+    const isDelayed = isSlow || machine.isPaused || machine.resumedMs > simulation.nowMs;
     if (running === undefined || this.#findings.exempts("deadlines of a slow coordinator", isDelayed)) return new Map();
     this.#findings.count(this.#rule.check);
     const found = [...this.#rule.find(running)];

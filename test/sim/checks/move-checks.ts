@@ -126,6 +126,8 @@ export class MoveChecks extends BaseObserver {
           (status.attempt === 1 && !["failed", "rejected", "complete"].includes(status.state))) &&
         status?.healthy !== false &&
         left !== undefined &&
+        // If the drain has ended, it may be prepared beside its original. It then waits for its turn in an update.
+        !(one.isPrepareOnly === true && one.nodeId === left.nodeId) &&
         this.#isHealthy(state, left) &&
         // The move is over if another healthy replacement can stay, such as one that is back from a lost node.
         !this.#slot(state, one).some(

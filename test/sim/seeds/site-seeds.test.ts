@@ -9,3 +9,11 @@ test.each(seedBlocks(1, 4))(
     expect(violationsOf(first, last, "sites")).toEqual([]);
   },
 );
+
+test("a stop that is being saved waits for the end of the coordinator's short pause", () => {
+  expect(violationsOf(997_306_747, 997_306_747, "sites")).toEqual([]);
+});
+
+test("a task that is prepared beside its original holds up no move", () => {
+  expect(violationsOf(997_306_748, 997_306_748, "sites")).toEqual([]);
+});
