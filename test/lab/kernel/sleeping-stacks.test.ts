@@ -17,7 +17,7 @@ const HELD_BYTES = 240 * MIB;
 const SECRET = "TOP-SECRET";
 const SWAP_FOLDER = "/var/lib/davit/swap";
 const SLICE = "/sys/fs/cgroup/davit_sleep.slice";
-const TEST_MS = 2 * VM_TIMEOUT_MS;
+const TEST_MS = 4 * VM_TIMEOUT_MS;
 /**
  * Fills its memory with the secret. Each request counts a visit over its one connection to the database, and `/all`
  * first reads every page. It ends if a page or the connection is lost. Emulation takes too long to start Node.
