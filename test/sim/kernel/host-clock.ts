@@ -39,7 +39,9 @@ export class HostClock {
     const { nowMs } = this.#scheduler;
     if (forMs === 0 && nowMs >= this.#standstill.untilMs) return;
     this.#bootedMs += this.#stoodStillMs();
-    this.#standstill = { fromMs: nowMs, untilMs: nowMs + forMs, lengthMs: forMs };
+    // Like a pause of a process, a short standstill does not end a longer one.
+    const lengthMs = forMs === 0 ? 0 : Math.max(forMs, this.#standstill.untilMs - nowMs);
+    this.#standstill = { fromMs: nowMs, untilMs: nowMs + lengthMs, lengthMs };
   }
 
   /** Whether the boot clock stands still, or did so during the last `ms`. */

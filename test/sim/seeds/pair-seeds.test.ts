@@ -25,3 +25,7 @@ test("if all nodes have lost their files and accepted a copy of old data, resett
 test("if the standby's disk and the witness's vote are both lost, the takeover that the status names repairs the pair", () => {
   expect(violationsOf(1_859_497_347, 1_859_497_347, "pair")).toEqual([]);
 });
+
+test("a coordinator whose clock stands still twice at once still waits for a service's delay", () => {
+  expect(violationsOf(1_067_296_079, 1_067_296_079, "pair")).toEqual([]);
+});
