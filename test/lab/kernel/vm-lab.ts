@@ -101,13 +101,17 @@ export function joinVms(cluster: Cluster): Promise<string> {
   return davit(cluster, "node", "add", ...targets, "--identity", cluster.lab.identityPath, "--accept-host-key");
 }
 
-/** Deploys a stack without waiting for its tasks. */
+/** Deploys a stack without waiting for its tasks. It tries again if an emulated host is too busy to answer. */
 export async function submit(
   stack: LabStack,
   services: Readonly<Record<string, ServiceText>>,
   volumes: Readonly<Record<string, unknown>> = {},
 ): Promise<void> {
-  const { exitCode, stderr } = await stack.deploy(services, ["--detach"], volumes);
+  const { exitCode, stderr } = await eventually(
+    "the hosts answer",
+    () => stack.deploy(services, ["--detach"], volumes),
+    (result) => result.exitCode !== 5,
+  );
   if (exitCode !== 0) throw new Error(`deploy ${stack.name}: exit code ${exitCode}: ${stderr}`);
 }
 
