@@ -93,11 +93,13 @@ async function deploy(site: number) {
 }
 
 async function untilAllSleep(sites = SITES) {
-  await eventually(
-    "all stacks sleep",
-    () => on(`cat ${SLICE}/docker-*.scope/cgroup.freeze | grep -c 1`),
-    (count) => Number(count) === 2 * sites.length,
-  );
+  // After a boot they start in turn, so each gets its own time limit.
+  for (let count = 1; count <= sites.length; count++)
+    await eventually(
+      `${count} stacks sleep`,
+      () => on(`cat ${SLICE}/docker-*.scope/cgroup.freeze | grep -c 1`),
+      (frozen) => Number(frozen) >= 2 * count,
+    );
 }
 
 async function visit(site: number, path: string) {
