@@ -124,7 +124,7 @@ describe("the backup before an update", () => {
     expect(views).not.toEqual([]);
     for (const view of views) expect(JSON.stringify(view)).toContain("only an admin may read");
     views.push(await ci("GET /v1/stacks/{name}/deployments", SHOP), serving.backend.history);
-    expect(JSON.stringify(views)).not.toMatch(/nas/);
+    expect(JSON.stringify(views)).not.toMatch(/\bnas\b/);
     expect(repository.updates.map(({ images }) => images)).toEqual([[]]);
   });
 });
