@@ -115,13 +115,16 @@ describe("readiness from a container's listening sockets", () => {
   test.each([
     ["0.0.0.0", "tcp"],
     ["::", "tcp6"],
-  ] as const)("a listener on %s is in the table %s until it stops", (hostname, table) => {
+  ] as const)("a listener on %s is in the table %s until it stops", async (hostname, table) => {
     const server = Bun.listen({ hostname, port: 0, socket: { data: () => undefined } });
     const listener = expect.objectContaining({ port: `${server.port}/tcp`, address: "any" });
     const whileListening = readListenersOfProcess(process.pid, table);
     server.stop(true);
     expect(whileListening).toContainEqual(listener);
-    expect(readListenersOfProcess(process.pid, table)).not.toContainEqual(listener);
+    // If another test starts a program right now, that holds the socket until its exec.
+    await expect
+      .poll(() => readListenersOfProcess(process.pid, table), { timeout: 10_000 })
+      .not.toContainEqual(listener);
   });
 
   test("a process has socket counters until it has exited", () => {
