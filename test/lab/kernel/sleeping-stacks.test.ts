@@ -98,7 +98,7 @@ async function untilAllSleep(sites = SITES) {
     await eventually(
       `${count} stacks sleep`,
       () => on(`cat ${SLICE}/docker-*.scope/cgroup.freeze | grep -c 1`),
-      (frozen) => Number(frozen) >= 2 * count,
+      (frozen) => (count < sites.length ? Number(frozen) >= 2 * count : Number(frozen) === 2 * count),
     );
 }
 
